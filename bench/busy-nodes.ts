@@ -7,10 +7,10 @@ import type { Cluster } from './cluster.ts';
 import { type LoadFigures, type LoadSpec, type LoadTimes, loadTogether, plainLoad } from './load.ts';
 import { UnaryClients } from './unary-call.ts';
 
-/** Several memtables a minute on every node, and the compactions that they cause. */
-const largeBytes = 10 * 1024;
+/** Several memtables a minute on every node. Larger values would lie in files of their own, which are not compacted. */
+const largeBytes = 3_900;
 /** As a share of the small puts that the cluster can do: a part of the machine must stay free whatever it is. */
-const largeShare = 0.04;
+const largeShare = 0.08;
 const streams = 3;
 const repairPauseMs = 200;
 

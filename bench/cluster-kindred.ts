@@ -24,6 +24,8 @@ export interface KindredOptions {
   readonly buckets?: readonly object[];
   /** How long they may take to open what they hold. */
   readonly readyMsMax?: number;
+  /** The folder of an earlier commit, whose program they run: see `checkoutOfRelease`. */
+  readonly checkout?: string;
 }
 
 const copies = 3;
@@ -38,7 +40,7 @@ function probeUrl(into: string): string {
 
 /** Starts the nodes, and waits until each sees a quorum. */
 export async function startKindred(options: KindredOptions): Promise<Cluster> {
-  const { directory, engine, profileDirectory, recordDirectory, readyMsMax } = options;
+  const { directory, engine, profileDirectory, recordDirectory, readyMsMax, checkout } = options;
   const nodes = Array.from({ length: options.nodes ?? copies }, (_, index) => `n${index + 1}`);
   await mkdir(directory, { recursive: true });
   const ports = await freePorts(nodes.length * 3);
@@ -72,7 +74,7 @@ export async function startKindred(options: KindredOptions): Promise<Cluster> {
           ...(recordDirectory === undefined
             ? []
             : [`--import=${probeUrl(join(recordDirectory, `${id}.json`))}`]),
-          mainPath,
+          checkout === undefined ? mainPath : join(checkout, 'src', 'main.ts'),
           'server',
           '--exit-with-parent',
           `--config=${configPath}`,

@@ -22,12 +22,12 @@ const others: LoadSpec = {
   arrivals: { kind: 'closed', inFlight: 1 },
 };
 /** A value of another size has keys of its own. */
-const wanted: LoadSpec = { ...others, connections, arrivals: closed, keys: 1, valueBytes: 101 };
+export const hotKeyLoad: LoadSpec = { ...others, connections, arrivals: closed, keys: 1, valueBytes: 101 };
 
 /** The exit code: 1 when an operation failed. */
 export async function runHotKey(session: Session, options: InterleavedOptions): Promise<number> {
   const rows: LoadRow[] = [
-    { system: 'kindred', name: hot, spec: wanted },
+    { system: 'kindred', name: hot, spec: hotKeyLoad },
     { system: 'kindred', name: all, spec: { ...others, connections, arrivals: closed } },
   ];
   const results = await interleaved(session, rows, options);
@@ -36,7 +36,7 @@ export async function runHotKey(session: Session, options: InterleavedOptions): 
   const besideAll: number[] = [];
   for (let round = 0; round < options.rounds; round++) {
     for (const [spec, p99s] of [
-      [wanted, besideHot],
+      [hotKeyLoad, besideHot],
       [rows[1]?.spec as LoadSpec, besideAll],
     ] as const) {
       const [figures] = await Promise.all([load(cluster, others, options), load(cluster, spec, options)]);

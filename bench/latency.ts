@@ -73,11 +73,17 @@ export const unaryGet: Series = {
   name: 'get QUORUM',
   spec: { ...plainLoad, target: 'kindred', connections },
 };
+export const etcdPut: Series = { system: 'etcd', name: 'put', spec: { ...unaryPut.spec, target: 'etcd' } };
+export const etcdGet: Series = {
+  system: 'etcd',
+  name: 'get linearizable',
+  spec: { ...unaryGet.spec, target: 'etcd' },
+};
 const allSeries: readonly Series[] = [
   unaryPut,
-  { system: 'etcd', name: 'put', spec: { ...plainLoad, ...put, target: 'etcd', connections } },
+  etcdPut,
   unaryGet,
-  { system: 'etcd', name: 'get linearizable', spec: { ...plainLoad, target: 'etcd', connections } },
+  etcdGet,
   {
     system: 'kindred',
     name: 'pipelined put QUORUM',
@@ -155,7 +161,7 @@ function atRate(cluster: Cluster, series: Series, perSecond: number, times: Load
   return load(cluster, specAtRate(series, perSecond), times);
 }
 
-function specAtRate({ spec }: Series, perSecond: number): LoadSpec {
+export function specAtRate({ spec }: Series, perSecond: number): LoadSpec {
   return { ...spec, arrivals: { kind: 'open', perSecond, whenFull: 'wait' } };
 }
 

@@ -2,10 +2,12 @@
 
 import { tmpdir } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { untaggedReleases } from '../tools/releases.ts';
 import { prepareCassandra } from './cassandra-jars.ts';
 import { type ClientName, clientNames, runClients } from './clients.ts';
 import { type CompareOptions, runCompare, runProfile } from './compare.ts';
 import { runCounters } from './counters.ts';
+import { runEarlier } from './earlier.ts';
 import { runExplain } from './explain.ts';
 import { runHotKey } from './hot-key.ts';
 import { runLatency } from './latency.ts';
@@ -20,6 +22,7 @@ import { runScale } from './scale.ts';
 import { runScan } from './scan.ts';
 import { type Session, type SessionOptions, withSession } from './session.ts';
 import { runSizes } from './sizes.ts';
+import { runSteady } from './steady.ts';
 import { runWatch } from './watch.ts';
 import { runYcsb } from './ycsb-run.ts';
 
@@ -159,6 +162,31 @@ measuring('latency', 'latency at fixed rates, open loop, and while the nodes are
       const shares = flags.quick === true ? [0.5] : [0.1, 0.25, 0.5, 0.7, 0.85, 0.95];
       return runLatency(session, { warmUpMs, windowMs, shares });
     }),
+  );
+
+measuring(
+  'steady',
+  'p99 beside etcd at the same rate, and while the nodes repair and compact; four minutes',
+).action((flags: CommonFlags) =>
+  withSession(flags, (session) =>
+    runSteady(session, timesOf(flags, { seconds: 3, warmUpMs: 700, rounds: 5 })),
+  ),
+);
+
+measuring('earlier', 'gets and puts beside those of the last release, in ten pairs; four minutes')
+  .option(
+    '--commits <list>',
+    'beside these commits instead',
+    (text) => text.split(','),
+    untaggedReleases.slice(-1),
+  )
+  .action((flags: CommonFlags & { commits: string[] }) =>
+    withSession(flags, (session) =>
+      runEarlier(session, {
+        ...timesOf(flags, { seconds: 1, warmUpMs: 300, rounds: 10 }),
+        commits: flags.commits,
+      }),
+    ),
   );
 
 measuring('ycsb', 'YCSB A, B, C, D and F on Kindred and etcd; two minutes')

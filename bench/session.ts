@@ -240,6 +240,8 @@ export const resultKinds = [
   'linearizable',
   'watch',
   'hot-key',
+  'steady',
+  'earlier',
   'ratios',
 ] as const;
 export type ResultKind = (typeof resultKinds)[number];
