@@ -114,3 +114,27 @@ test('a loss of power may leave a hole in what was never synced, and the store f
   expect(whole.tailDropped).toBe(false);
   await whole.close();
 });
+
+test('a write does not wait for all ranges that are being removed', async () => {
+  const path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
+  folders.push(path);
+  const engine = await openLsmEngine({ path, integrityCheck: 'quick' });
+  const put = (...key: number[]) =>
+    ({ kind: 'put', key: Uint8Array.from(key), value: Uint8Array.of(1) }) as const;
+  const ranges = Array.from({ length: 200 }, (_, range) => range);
+  await engine.write(
+    ranges.flatMap((range) => ranges.map((name) => put(range, name))),
+    { sync: false },
+  );
+  let removed = 0;
+  const removals = ranges.map(async (range) => {
+    await engine.removeRange?.({ from: Uint8Array.of(range), to: Uint8Array.of(range + 1) });
+    removed++;
+  });
+  await engine.write([put(ranges.length)], { sync: false });
+  expect(removed).toBeLessThan(ranges.length * 0.9);
+  await Promise.all(removals);
+  const left = await Array.fromAsync(engine.entries({ from: Uint8Array.of(0), to: Uint8Array.of(255) }));
+  expect(left.map(([key]) => [...key])).toEqual([[ranges.length]]);
+  await engine.close();
+});

@@ -45,6 +45,9 @@ const entriesPerSeek = 16;
 const pageBytes = 64 * 1024;
 const noValue = new Uint8Array(0);
 
+/** Ranges that are removed at the same time. Each takes one of libuv's four threads, and writes of clients need these, too. */
+const removalsMax = 2;
+
 /** LevelDB forgets to begin a new log if the compaction has to wait behind two writes. Then it must be asked again. */
 const flushAttemptsMax = 50;
 
@@ -116,6 +119,8 @@ class LsmEngine implements StorageEngine {
   readonly #folder: string;
   readonly #state: FailStop;
   readonly #deletion: DeferredDeletion | undefined;
+  /** The latest removals, the oldest first. The next one waits for the oldest. They never reject. */
+  readonly #removals: Promise<void>[] = [];
 
   constructor(
     level: ClassicLevel<Uint8Array, Uint8Array>,
@@ -164,7 +169,14 @@ class LsmEngine implements StorageEngine {
   }
 
   /** LevelDB removes the keys on a thread of its own, so the thread that serves clients stays free. */
-  async removeRange({ from, to }: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
+  removeRange(range: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
+    const turn = this.#removals.length < removalsMax ? undefined : this.#removals.shift();
+    const removal = Promise.resolve(turn).then(() => this.#clear(range));
+    this.#removals.push(removal.catch(() => undefined));
+    return removal;
+  }
+
+  async #clear({ from, to }: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
     this.#state.check();
     try {
       await this.#level.clear({ gte: from, lt: to });
