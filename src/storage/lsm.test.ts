@@ -134,7 +134,9 @@ test('a write does not wait for all ranges that are being removed', async () => 
   await engine.write([put(ranges.length)], { sync: false });
   expect(removed).toBeLessThan(ranges.length * 0.9);
   await Promise.all(removals);
-  const left = await Array.fromAsync(engine.entries({ from: Uint8Array.of(0), to: Uint8Array.of(255) }));
-  expect(left.map(([key]) => [...key])).toEqual([[ranges.length]]);
+  const left: number[][] = [];
+  for await (const [key] of engine.entries({ from: Uint8Array.of(0), to: Uint8Array.of(255) }))
+    left.push([...key]);
+  expect(left).toEqual([[ranges.length]]);
   await engine.close();
 });
