@@ -83,14 +83,29 @@ export function linearizableKeys(
   attempts: readonly KeyAttempt[],
   clockErrorMs: number,
 ): readonly Violation[] {
-  const byKey = Map.groupBy(attempts, ({ bucket, key }) => `${bucket}/${key}`);
-  return [...byKey.values()].flatMap((ofKey) => [
-    ...unorderedRevisions(ofKey),
-    ...unexplained(ofKey, clockErrorMs),
-  ]);
+  return judgeLinearizableKeys(attempts, clockErrorMs).violations;
 }
 
-function unexplained(attempts: readonly KeyAttempt[], clockErrorMs: number): readonly Violation[] {
+/** The same, and for how many keys the search gave up. */
+export function judgeLinearizableKeys(
+  attempts: readonly KeyAttempt[],
+  clockErrorMs: number,
+): { readonly violations: readonly Violation[]; readonly undecided: number } {
+  const violations: Violation[] = [];
+  let undecided = 0;
+  for (const ofKey of Map.groupBy(attempts, ({ bucket, key }) => `${bucket}/${key}`).values()) {
+    violations.push(...unorderedRevisions(ofKey));
+    const found = unexplained(ofKey, clockErrorMs);
+    if (found === 'undecided') undecided++;
+    else violations.push(...found);
+  }
+  return { violations, undecided };
+}
+
+function unexplained(
+  attempts: readonly KeyAttempt[],
+  clockErrorMs: number,
+): readonly Violation[] | 'undecided' {
   const operations: TimedOperation<Operation>[] = [];
   const behind: KeyAttempt[] = [];
   for (const attempt of attempts) {
@@ -112,6 +127,7 @@ function unexplained(attempts: readonly KeyAttempt[], clockErrorMs: number): rea
     behind.push(attempt);
   }
   const verdict = checkLinearizable(linearizableKey, operations, { stepsMax });
+  if (verdict.kind === 'undecided') return verdict.kind;
   if (verdict.kind !== 'violated') return [];
   const blocked = behind[verdict.blocked] as KeyAttempt;
   return [violationOf(blocked, `no order of the operations explains ${textOf(blocked)}`)];

@@ -1,6 +1,6 @@
 /**
- * Clients add 1 to linearizable keys by compare-and-set, while nodes are killed and stand still. Do writes go on soon, does each count once, and
- * do revisions grow, as fencing tokens have to?
+ * Clients add 1 to linearizable keys by compare-and-set, while nodes are killed, stand still and are cut off. Do writes go on soon, does
+ * each count once, and do revisions grow, as fencing tokens have to?
  */
 
 import { randomBytes } from 'node:crypto';
@@ -8,45 +8,44 @@ import { pause } from '../chaos/program.ts';
 import type { RealNode } from '../support/real-cluster.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
-import { SurvivalCluster, waitFor } from './survival-cluster.ts';
+import { type NodeFault, nodeFaults, startLinearizable, suffer } from './linearizable-cluster.ts';
+import { waitFor } from './survival-cluster.ts';
 
-const clientsOfKey = 5;
 const answerWithinMs = 1_000;
 const withoutWriteSeconds = 2;
+/** For one request. It is sent again through the next node, with the same id. */
+const attemptsMax = 10;
 
 export const linearizable: Campaign = {
   name: 'linearizable',
   describes:
-    'compare-and-set while nodes are killed and stand still: writes go on within 2 s, and each counts once',
-  defaults: { seconds: 5, keys: 3, rounds: 10 },
-  async run({ nodes, engine, seconds, keys: count, rounds, say }) {
-    await using cluster = await SurvivalCluster.start({ nodes, engine, buckets: [linearizableBucket] });
-    await cluster.allUp(60_000);
+    'compare-and-set while nodes are killed, stand still and are cut off: writes go on within 2 s, and each counts once',
+  defaults: { seconds: 5, keys: 3, rounds: 5, clients: 50 },
+  async run({ nodes, engine, seconds, keys: count, rounds, clients: wanted = count, say }) {
+    await using cluster = await startLinearizable({ nodes, engine, cuttable: true });
+    const clientsOfKey = Math.ceil(wanted / count);
     const keys = Array.from({ length: count }, (_, index) => new AddedKey(`added/${index}`));
     const ended = new AbortController();
     const clients = keys.flatMap((key) =>
       Array.from({ length: clientsOfKey }, (_, index) => key.add(cluster.nodes, index, ended.signal)),
     );
-    const longest = { killed: 0, stopped: 0 };
+    const longest = new Map<NodeFault, number>();
     try {
       await waitFor('every key is written', 60_000, async () =>
         keys.every(({ acknowledged }) => acknowledged > 0),
       );
-      for (let turn = 0; turn < 2 * rounds; turn++) {
-        const number = turn % nodes;
-        const victim = cluster.node(number);
-        const fault = turn % 2 === 0 ? 'killed' : 'stopped';
-        for (const key of keys) key.watch();
-        if (fault === 'killed') await victim.kill('SIGKILL');
-        else victim.signal('SIGSTOP');
-        await pause(seconds * 1000);
-        const withoutMs = Math.max(...keys.map((key) => key.longestWithoutMs()));
-        say(`${victim.id} ${fault}: a key without a write for ${Math.round(withoutMs)} ms`);
-        longest[fault] = Math.max(longest[fault], withoutMs);
-        if (fault === 'killed') cluster.chaos.start(number);
-        else victim.signal('SIGCONT');
-        await victim.ready();
-        await cluster.allUp(120_000);
+      for (let round = 0; round < rounds; round++) {
+        const number = round % nodes;
+        for (const fault of nodeFaults) {
+          for (const key of keys) key.watch();
+          await suffer(cluster, { fault, number, ms: seconds * 1000 }, () => {
+            const withoutMs = Math.max(...keys.map((key) => key.longestWithoutMs()));
+            say(
+              `${cluster.node(number).id}, ${fault}: a key without a write for ${Math.round(withoutMs)} ms`,
+            );
+            longest.set(fault, Math.max(longest.get(fault) ?? 0, withoutMs));
+          });
+        }
       }
     } finally {
       ended.abort();
@@ -68,15 +67,25 @@ export const linearizable: Campaign = {
     const without = 'longest time without an acknowledged write of a key, after';
     return [
       atLeast('additions acknowledged', sum.acknowledged, 1, ''),
-      shown('additions without an answer', sum.unknown),
-      atMost(`${without} kill -9`, longest.killed / 1000, withoutWriteSeconds, 's'),
-      atMost(`${without} SIGSTOP`, longest.stopped / 1000, withoutWriteSeconds, 's'),
+      shown('additions whose outcome no client knows', sum.unknown),
+      ...[...longest].map(([fault, ms]) =>
+        atMost(`${without} ${fault}`, ms / 1000, withoutWriteSeconds, 's'),
+      ),
       atMost('acknowledged additions that are gone', sum.lost, 0, '', 0),
       atMost('additions that counted twice', sum.twice, 0, '', 0),
       atMost('revisions that are not greater than an earlier one', sum.older, 0, '', 0),
     ];
   },
 };
+
+/** One request to add 1 to what a client has read. */
+interface Addition {
+  readonly value: number;
+  readonly revision: number;
+  readonly requestId: Uint8Array;
+  /** The greatest revision that was acknowledged to anybody before the first attempt. */
+  readonly revisionBefore: number;
+}
 
 /** A number that clients add 1 to. */
 class AddedKey {
@@ -110,35 +119,41 @@ class AddedKey {
 
   /** One client. It keeps to a node until that does not answer. */
   async add(nodes: readonly RealNode[], first: number, ended: AbortSignal): Promise<void> {
-    for (let at = first; !ended.aborted; ) {
-      const node = nodes[at % nodes.length] as RealNode;
-      const begun = await this.read(node).catch(() => undefined);
-      if (begun === undefined || !(await this.#put(node, begun))) {
-        at++;
-        await pause(10);
+    let at = first;
+    const node = (): RealNode => nodes[at % nodes.length] as RealNode;
+    const moveOn = async (): Promise<void> => {
+      at++;
+      await pause(10);
+    };
+    while (!ended.aborted) {
+      const seen = await this.read(node()).catch(() => undefined);
+      if (seen === undefined) {
+        await moveOn();
+        continue;
       }
+      const addition = { ...seen, requestId: randomBytes(16), revisionBefore: this.#revision };
+      let attempt = 1;
+      for (; attempt <= attemptsMax && !(await this.#put(node(), addition, attempt > 1)); attempt++)
+        await moveOn();
+      if (attempt > attemptsMax) this.unknown++;
     }
   }
 
   /** False if there is no answer. */
-  async #put(node: RealNode, { value, revision }: { value: number; revision: number }): Promise<boolean> {
-    const known = this.#revision;
+  async #put(node: RealNode, addition: Addition, retry: boolean): Promise<boolean> {
+    const { value, revision, requestId, revisionBefore } = addition;
     const request = {
       key: this.#key,
       value: { data: Buffer.from(String(value + 1)) },
       condition: { test: { $case: 'revision', value: revision } as const },
-      options: { requestId: randomBytes(16) },
+      options: { requestId, retry },
     };
-    try {
-      const answer = await node.keyValue.put(request, withinTime());
-      if (answer.applied !== true) return true;
-      const written = answer.revision ?? 0;
-      if (written <= known) this.olderRevisions++;
-      this.#revision = Math.max(this.#revision, written);
-    } catch {
-      this.unknown++;
-      return false;
-    }
+    const answer = await node.keyValue.put(request, withinTime()).catch(() => undefined);
+    if (answer === undefined) return false;
+    if (answer.applied !== true) return true;
+    const written = answer.revision ?? 0;
+    if (written <= revisionBefore) this.olderRevisions++;
+    this.#revision = Math.max(this.#revision, written);
     this.acknowledged++;
     this.#longestMs = this.longestWithoutMs();
     this.#writtenMs = performance.now();

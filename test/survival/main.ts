@@ -11,10 +11,13 @@ import { busy } from './busy.ts';
 import { type Campaign, figureTable } from './campaign.ts';
 import { count } from './count.ts';
 import { crash } from './crash.ts';
+import { emptiedDisk } from './empty-disk.ts';
 import { exact } from './exact.ts';
 import { exportAndImport } from './export.ts';
 import { grow, growResize, growUpgraded } from './grow.ts';
+import { histories } from './histories.ts';
 import { linearizable } from './linearizable.ts';
+import { lock } from './lock.ts';
 import { oneKey } from './one-key.ts';
 import { partition } from './partition.ts';
 import { scan } from './scan.ts';
@@ -33,6 +36,9 @@ const campaigns: readonly Campaign[] = [
   underLoad,
   count,
   linearizable,
+  histories,
+  lock,
+  emptiedDisk,
   exact,
   busy,
   upgrade,
@@ -54,7 +60,7 @@ ${campaigns.map(({ name, describes }) => `  ${name.padEnd(15)} ${describes}`).jo
   --keys N       how many keys
   --rounds N     how often
   --increments N how many increments (count)
-  --clients N    how many client processes (count, exact)
+  --clients N    how many clients (count, exact, linearizable, lock)
   --nodes N      3 to 9 (5; grow begins with 3)
   --engine KIND  lsm or btree (lsm)
   --seed N       of what is drawn (1)

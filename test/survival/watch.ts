@@ -8,6 +8,7 @@ import { epochMs } from '../../bench/measurement.ts';
 import { type GetResponse, ScanRequest_Content } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { type WatchResponse, WatchServiceDefinition } from '../../src/gen/kindred/v1/watch.ts';
+import { pause } from '../chaos/program.ts';
 import type { RealNode } from '../support/real-cluster.ts';
 import { bulkWrite } from './bulk-writer.ts';
 import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
@@ -27,7 +28,7 @@ export const watch: Campaign = {
   describes:
     'a watch is away while much changes and a node is killed and started again: it is told all of it, or of a gap where nodes forget',
   defaults: { seconds: 0, keys: 100_000, rounds: 1, nodes: 5 },
-  async run({ nodes, engine, keys: changes, say }) {
+  async run({ nodes, engine, keys: changes, seconds, say }) {
     const logBytes = Math.max(logBytesMin, changes * logBytesPerChange);
     const settings = [`watch.log_bytes=${logBytes}`];
     await using cluster = await SurvivalCluster.start({ nodes, engine, settings });
@@ -37,6 +38,7 @@ export const watch: Campaign = {
     const beganMs = epochMs();
     say('watching until the token knows a place in the log of every home');
     await follower.follow(first, ({ completeUntil }) => isAfter(completeUntil, beganMs + settledMs));
+    const leftMs = performance.now();
 
     say(`${changes.toLocaleString('en')} changes while nobody watches`);
     const all = { through: cluster.others(first), level: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM };
@@ -56,6 +58,8 @@ export const watch: Campaign = {
       },
     });
     await restarted;
+    await pause(Math.max(0, leftMs + seconds * 1000 - performance.now()));
+    const awaySeconds = (performance.now() - leftMs) / 1000;
     const away = follower.changes;
     const goneOn = await follower.followAll(second);
     const { gaps } = follower;
@@ -71,6 +75,7 @@ export const watch: Campaign = {
     const told = follower.changes;
     await follower.followAll(third);
     return [
+      shown('time that it was away', awaySeconds, 's'),
       shown('changes while it was away', changes),
       atLeast('changes that it was told afterwards', told - away, changes / 4, ''),
       shown('time until it was told everything', goneOn, 's', 1),
