@@ -8,7 +8,7 @@
  */
 
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -45,11 +45,28 @@ ${lines.join('\n')}
 `;
 }
 
+/**
+ * ts-proto gives every `bytes` field a new empty array before it decodes a message, and a write between nodes has a dozen of them.
+ * Nobody can change an empty array, so one does for all.
+ */
+function shareEmptyBytes(folder: string): void {
+  const empty = 'new Uint8Array(0)';
+  const firstExport = /^export const protobufPackage = /m;
+  for (const name of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
+    const text = name.endsWith('.ts') ? readFileSync(join(folder, name), 'utf8') : '';
+    if (!text.includes(empty)) continue;
+    if (!firstExport.test(text)) throw new Error(`${name}: ts-proto has changed the head of its files`);
+    const shared = text.replaceAll(empty, 'noBytes').replace(firstExport, `const noBytes = ${empty};\n\n$&`);
+    writeFileSync(join(folder, name), shared);
+  }
+}
+
 const scratch = mkdtempSync(join(tmpdir(), 'kindred-generate-'));
 try {
   // The health service comes with a package: here its proto is for reflection only.
   buf('generate', '--exclude-path', 'proto/grpc', '--output', scratch);
   const generated = join(scratch, 'src/gen');
+  shareEmptyBytes(generated);
 
   // Only what clients may call: the peer protocol stays out. With comments, so that grpcurl describes in full.
   const set = join(scratch, 'descriptors.binpb');

@@ -9,6 +9,8 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { CallContext, CallOptions } from "nice-grpc-common";
 import { Timestamp } from "../../google/protobuf/timestamp.ts";
 
+const noBytes = new Uint8Array(0);
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/access.proto";
@@ -312,7 +314,7 @@ export interface WhoAmIResponse {
 }
 
 function createBaseGrant(): Grant {
-  return { verbs: [], bucket: "", keyPrefix: new Uint8Array(0) };
+  return { verbs: [], bucket: "", keyPrefix: noBytes };
 }
 
 export const Grant: MessageFns<Grant> = {
@@ -400,7 +402,7 @@ export const Grant: MessageFns<Grant> = {
         ? bytesFromBase64(object.keyPrefix)
         : isSet(object.key_prefix)
         ? bytesFromBase64(object.key_prefix)
-        : new Uint8Array(0),
+        : noBytes,
     };
   },
 
@@ -425,7 +427,7 @@ export const Grant: MessageFns<Grant> = {
     const message = createBaseGrant();
     message.verbs = object.verbs?.map((e) => e) || [];
     message.bucket = object.bucket ?? "";
-    message.keyPrefix = object.keyPrefix ?? new Uint8Array(0);
+    message.keyPrefix = object.keyPrefix ?? noBytes;
     return message;
   },
 };
@@ -833,7 +835,7 @@ export const BucketQuota: MessageFns<BucketQuota> = {
 };
 
 function createBaseAccessToken(): AccessToken {
-  return { id: "", identity: "", createTime: undefined, expireTime: undefined, hash: new Uint8Array(0) };
+  return { id: "", identity: "", createTime: undefined, expireTime: undefined, hash: noBytes };
 }
 
 export const AccessToken: MessageFns<AccessToken> = {
@@ -935,7 +937,7 @@ export const AccessToken: MessageFns<AccessToken> = {
         : isSet(object.expire_time)
         ? fromJsonTimestamp(object.expire_time)
         : undefined,
-      hash: isSet(object.hash) ? bytesFromBase64(object.hash) : new Uint8Array(0),
+      hash: isSet(object.hash) ? bytesFromBase64(object.hash) : noBytes,
     };
   },
 
@@ -972,7 +974,7 @@ export const AccessToken: MessageFns<AccessToken> = {
     message.expireTime = (object.expireTime !== undefined && object.expireTime !== null)
       ? Timestamp.fromPartial(object.expireTime)
       : undefined;
-    message.hash = object.hash ?? new Uint8Array(0);
+    message.hash = object.hash ?? noBytes;
     return message;
   },
 };

@@ -9,6 +9,8 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { CallContext, CallOptions } from "nice-grpc-common";
 import { ItemStatus, Key, KeyRange, VectorClock, Version } from "./types.ts";
 
+const noBytes = new Uint8Array(0);
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/export.proto";
@@ -101,7 +103,7 @@ export interface ImportFailure {
 }
 
 function createBaseExportRequest(): ExportRequest {
-  return { range: undefined, resumeToken: new Uint8Array(0) };
+  return { range: undefined, resumeToken: noBytes };
 }
 
 export const ExportRequest: MessageFns<ExportRequest> = {
@@ -163,7 +165,7 @@ export const ExportRequest: MessageFns<ExportRequest> = {
         ? bytesFromBase64(object.resumeToken)
         : isSet(object.resume_token)
         ? bytesFromBase64(object.resume_token)
-        : new Uint8Array(0),
+        : noBytes,
     };
   },
 
@@ -186,13 +188,13 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     message.range = (object.range !== undefined && object.range !== null)
       ? KeyRange.fromPartial(object.range)
       : undefined;
-    message.resumeToken = object.resumeToken ?? new Uint8Array(0);
+    message.resumeToken = object.resumeToken ?? noBytes;
     return message;
   },
 };
 
 function createBaseExportResponse(): ExportResponse {
-  return { records: [], resumeToken: new Uint8Array(0), progress: 0, done: false };
+  return { records: [], resumeToken: noBytes, progress: 0, done: false };
 }
 
 export const ExportResponse: MessageFns<ExportResponse> = {
@@ -278,7 +280,7 @@ export const ExportResponse: MessageFns<ExportResponse> = {
         ? bytesFromBase64(object.resumeToken)
         : isSet(object.resume_token)
         ? bytesFromBase64(object.resume_token)
-        : new Uint8Array(0),
+        : noBytes,
       progress: isSet(object.progress) ? globalThis.Number(object.progress) : 0,
       done: isSet(object.done) ? globalThis.Boolean(object.done) : false,
     };
@@ -307,7 +309,7 @@ export const ExportResponse: MessageFns<ExportResponse> = {
   fromPartial(object: DeepPartial<ExportResponse>): ExportResponse {
     const message = createBaseExportResponse();
     message.records = object.records?.map((e) => ExportedRecord.fromPartial(e)) || [];
-    message.resumeToken = object.resumeToken ?? new Uint8Array(0);
+    message.resumeToken = object.resumeToken ?? noBytes;
     message.progress = object.progress ?? 0;
     message.done = object.done ?? false;
     return message;
@@ -420,7 +422,7 @@ export const ExportedRecord: MessageFns<ExportedRecord> = {
 };
 
 function createBaseExportedVersion(): ExportedVersion {
-  return { version: undefined, requestId: new Uint8Array(0), mergeState: new Uint8Array(0) };
+  return { version: undefined, requestId: noBytes, mergeState: noBytes };
 }
 
 export const ExportedVersion: MessageFns<ExportedVersion> = {
@@ -493,12 +495,12 @@ export const ExportedVersion: MessageFns<ExportedVersion> = {
         ? bytesFromBase64(object.requestId)
         : isSet(object.request_id)
         ? bytesFromBase64(object.request_id)
-        : new Uint8Array(0),
+        : noBytes,
       mergeState: isSet(object.mergeState)
         ? bytesFromBase64(object.mergeState)
         : isSet(object.merge_state)
         ? bytesFromBase64(object.merge_state)
-        : new Uint8Array(0),
+        : noBytes,
     };
   },
 
@@ -524,14 +526,14 @@ export const ExportedVersion: MessageFns<ExportedVersion> = {
     message.version = (object.version !== undefined && object.version !== null)
       ? Version.fromPartial(object.version)
       : undefined;
-    message.requestId = object.requestId ?? new Uint8Array(0);
-    message.mergeState = object.mergeState ?? new Uint8Array(0);
+    message.requestId = object.requestId ?? noBytes;
+    message.mergeState = object.mergeState ?? noBytes;
     return message;
   },
 };
 
 function createBaseImportRequest(): ImportRequest {
-  return { records: [], piece: new Uint8Array(0), continues: false };
+  return { records: [], piece: noBytes, continues: false };
 }
 
 export const ImportRequest: MessageFns<ImportRequest> = {
@@ -602,7 +604,7 @@ export const ImportRequest: MessageFns<ImportRequest> = {
       records: globalThis.Array.isArray(object?.records)
         ? object.records.map((e: any) => ExportedRecord.fromJSON(e))
         : [],
-      piece: isSet(object.piece) ? bytesFromBase64(object.piece) : new Uint8Array(0),
+      piece: isSet(object.piece) ? bytesFromBase64(object.piece) : noBytes,
       continues: isSet(object.continues) ? globalThis.Boolean(object.continues) : false,
     };
   },
@@ -627,7 +629,7 @@ export const ImportRequest: MessageFns<ImportRequest> = {
   fromPartial(object: DeepPartial<ImportRequest>): ImportRequest {
     const message = createBaseImportRequest();
     message.records = object.records?.map((e) => ExportedRecord.fromPartial(e)) || [];
-    message.piece = object.piece ?? new Uint8Array(0);
+    message.piece = object.piece ?? noBytes;
     message.continues = object.continues ?? false;
     return message;
   },

@@ -26,6 +26,8 @@ import {
   WriteReport,
 } from "./types.ts";
 
+const noBytes = new Uint8Array(0);
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/kv.proto";
@@ -914,7 +916,7 @@ export const GetRequest: MessageFns<GetRequest> = {
 };
 
 function createBaseGetResponse(): GetResponse {
-  return { state: 0, versions: [], context: new Uint8Array(0), report: undefined, revision: undefined };
+  return { state: 0, versions: [], context: noBytes, report: undefined, revision: undefined };
 }
 
 export const GetResponse: MessageFns<GetResponse> = {
@@ -1006,7 +1008,7 @@ export const GetResponse: MessageFns<GetResponse> = {
     return {
       state: isSet(object.state) ? getResponse_StateFromJSON(object.state) : 0,
       versions: globalThis.Array.isArray(object?.versions) ? object.versions.map((e: any) => Version.fromJSON(e)) : [],
-      context: isSet(object.context) ? bytesFromBase64(object.context) : new Uint8Array(0),
+      context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
       report: isSet(object.report) ? ReadReport.fromJSON(object.report) : undefined,
       revision: isSet(object.revision) ? globalThis.Number(object.revision) : undefined,
     };
@@ -1039,7 +1041,7 @@ export const GetResponse: MessageFns<GetResponse> = {
     const message = createBaseGetResponse();
     message.state = object.state ?? 0;
     message.versions = object.versions?.map((e) => Version.fromPartial(e)) || [];
-    message.context = object.context ?? new Uint8Array(0);
+    message.context = object.context ?? noBytes;
     message.report = (object.report !== undefined && object.report !== null)
       ? ReadReport.fromPartial(object.report)
       : undefined;
@@ -1464,7 +1466,7 @@ export const Condition: MessageFns<Condition> = {
 function createBasePutResponse(): PutResponse {
   return {
     applied: undefined,
-    context: new Uint8Array(0),
+    context: noBytes,
     dot: undefined,
     current: undefined,
     report: undefined,
@@ -1583,7 +1585,7 @@ export const PutResponse: MessageFns<PutResponse> = {
   fromJSON(object: any): PutResponse {
     return {
       applied: isSet(object.applied) ? globalThis.Boolean(object.applied) : undefined,
-      context: isSet(object.context) ? bytesFromBase64(object.context) : new Uint8Array(0),
+      context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
       dot: isSet(object.dot) ? Dot.fromJSON(object.dot) : undefined,
       current: isSet(object.current) ? GetResponse.fromJSON(object.current) : undefined,
       report: isSet(object.report) ? WriteReport.fromJSON(object.report) : undefined,
@@ -1628,7 +1630,7 @@ export const PutResponse: MessageFns<PutResponse> = {
   fromPartial(object: DeepPartial<PutResponse>): PutResponse {
     const message = createBasePutResponse();
     message.applied = object.applied ?? undefined;
-    message.context = object.context ?? new Uint8Array(0);
+    message.context = object.context ?? noBytes;
     message.dot = (object.dot !== undefined && object.dot !== null) ? Dot.fromPartial(object.dot) : undefined;
     message.current = (object.current !== undefined && object.current !== null)
       ? GetResponse.fromPartial(object.current)
@@ -1845,7 +1847,7 @@ export const DeleteRequest: MessageFns<DeleteRequest> = {
 function createBaseDeleteResponse(): DeleteResponse {
   return {
     applied: undefined,
-    context: new Uint8Array(0),
+    context: noBytes,
     current: undefined,
     report: undefined,
     dot: undefined,
@@ -1964,7 +1966,7 @@ export const DeleteResponse: MessageFns<DeleteResponse> = {
   fromJSON(object: any): DeleteResponse {
     return {
       applied: isSet(object.applied) ? globalThis.Boolean(object.applied) : undefined,
-      context: isSet(object.context) ? bytesFromBase64(object.context) : new Uint8Array(0),
+      context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
       current: isSet(object.current) ? GetResponse.fromJSON(object.current) : undefined,
       report: isSet(object.report) ? WriteReport.fromJSON(object.report) : undefined,
       dot: isSet(object.dot) ? Dot.fromJSON(object.dot) : undefined,
@@ -2009,7 +2011,7 @@ export const DeleteResponse: MessageFns<DeleteResponse> = {
   fromPartial(object: DeepPartial<DeleteResponse>): DeleteResponse {
     const message = createBaseDeleteResponse();
     message.applied = object.applied ?? undefined;
-    message.context = object.context ?? new Uint8Array(0);
+    message.context = object.context ?? noBytes;
     message.current = (object.current !== undefined && object.current !== null)
       ? GetResponse.fromPartial(object.current)
       : undefined;
@@ -2024,7 +2026,7 @@ export const DeleteResponse: MessageFns<DeleteResponse> = {
 };
 
 function createBaseTouchRequest(): TouchRequest {
-  return { key: undefined, expiry: undefined, context: new Uint8Array(0), options: undefined };
+  return { key: undefined, expiry: undefined, context: noBytes, options: undefined };
 }
 
 export const TouchRequest: MessageFns<TouchRequest> = {
@@ -2137,7 +2139,7 @@ export const TouchRequest: MessageFns<TouchRequest> = {
         : isSet(object.never)
         ? { $case: "never", value: globalThis.Boolean(object.never) }
         : undefined,
-      context: isSet(object.context) ? bytesFromBase64(object.context) : new Uint8Array(0),
+      context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
       options: isSet(object.options) ? WriteOptions.fromJSON(object.options) : undefined,
     };
   },
@@ -2189,7 +2191,7 @@ export const TouchRequest: MessageFns<TouchRequest> = {
         break;
       }
     }
-    message.context = object.context ?? new Uint8Array(0);
+    message.context = object.context ?? noBytes;
     message.options = (object.options !== undefined && object.options !== null)
       ? WriteOptions.fromPartial(object.options)
       : undefined;
@@ -2198,7 +2200,7 @@ export const TouchRequest: MessageFns<TouchRequest> = {
 };
 
 function createBaseTouchResponse(): TouchResponse {
-  return { applied: false, context: new Uint8Array(0), report: undefined };
+  return { applied: false, context: noBytes, report: undefined };
 }
 
 export const TouchResponse: MessageFns<TouchResponse> = {
@@ -2267,7 +2269,7 @@ export const TouchResponse: MessageFns<TouchResponse> = {
   fromJSON(object: any): TouchResponse {
     return {
       applied: isSet(object.applied) ? globalThis.Boolean(object.applied) : false,
-      context: isSet(object.context) ? bytesFromBase64(object.context) : new Uint8Array(0),
+      context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
       report: isSet(object.report) ? WriteReport.fromJSON(object.report) : undefined,
     };
   },
@@ -2292,7 +2294,7 @@ export const TouchResponse: MessageFns<TouchResponse> = {
   fromPartial(object: DeepPartial<TouchResponse>): TouchResponse {
     const message = createBaseTouchResponse();
     message.applied = object.applied ?? false;
-    message.context = object.context ?? new Uint8Array(0);
+    message.context = object.context ?? noBytes;
     message.report = (object.report !== undefined && object.report !== null)
       ? WriteReport.fromPartial(object.report)
       : undefined;
@@ -2301,7 +2303,7 @@ export const TouchResponse: MessageFns<TouchResponse> = {
 };
 
 function createBaseUpdateRequest(): UpdateRequest {
-  return { key: undefined, changes: [], context: new Uint8Array(0), ttl: undefined, options: undefined };
+  return { key: undefined, changes: [], context: noBytes, ttl: undefined, options: undefined };
 }
 
 export const UpdateRequest: MessageFns<UpdateRequest> = {
@@ -2393,7 +2395,7 @@ export const UpdateRequest: MessageFns<UpdateRequest> = {
     return {
       key: isSet(object.key) ? Key.fromJSON(object.key) : undefined,
       changes: globalThis.Array.isArray(object?.changes) ? object.changes.map((e: any) => Change.fromJSON(e)) : [],
-      context: isSet(object.context) ? bytesFromBase64(object.context) : new Uint8Array(0),
+      context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
       ttl: isSet(object.ttl) ? Duration.fromJSON(object.ttl) : undefined,
       options: isSet(object.options) ? WriteOptions.fromJSON(object.options) : undefined,
     };
@@ -2426,7 +2428,7 @@ export const UpdateRequest: MessageFns<UpdateRequest> = {
     const message = createBaseUpdateRequest();
     message.key = (object.key !== undefined && object.key !== null) ? Key.fromPartial(object.key) : undefined;
     message.changes = object.changes?.map((e) => Change.fromPartial(e)) || [];
-    message.context = object.context ?? new Uint8Array(0);
+    message.context = object.context ?? noBytes;
     message.ttl = (object.ttl !== undefined && object.ttl !== null) ? Duration.fromPartial(object.ttl) : undefined;
     message.options = (object.options !== undefined && object.options !== null)
       ? WriteOptions.fromPartial(object.options)
@@ -2731,7 +2733,7 @@ export const Change: MessageFns<Change> = {
 };
 
 function createBaseRunningTotal(): RunningTotal {
-  return { writerId: new Uint8Array(0), sequence: 0, total: "0" };
+  return { writerId: noBytes, sequence: 0, total: "0" };
 }
 
 export const RunningTotal: MessageFns<RunningTotal> = {
@@ -2803,7 +2805,7 @@ export const RunningTotal: MessageFns<RunningTotal> = {
         ? bytesFromBase64(object.writerId)
         : isSet(object.writer_id)
         ? bytesFromBase64(object.writer_id)
-        : new Uint8Array(0),
+        : noBytes,
       sequence: isSet(object.sequence) ? globalThis.Number(object.sequence) : 0,
       total: isSet(object.total) ? globalThis.String(object.total) : "0",
     };
@@ -2828,7 +2830,7 @@ export const RunningTotal: MessageFns<RunningTotal> = {
   },
   fromPartial(object: DeepPartial<RunningTotal>): RunningTotal {
     const message = createBaseRunningTotal();
-    message.writerId = object.writerId ?? new Uint8Array(0);
+    message.writerId = object.writerId ?? noBytes;
     message.sequence = object.sequence ?? 0;
     message.total = object.total ?? "0";
     return message;
@@ -2921,7 +2923,7 @@ export const SetChange: MessageFns<SetChange> = {
 };
 
 function createBaseUpdateResponse(): UpdateResponse {
-  return { value: undefined, context: new Uint8Array(0), report: undefined, dot: undefined, writerId: undefined };
+  return { value: undefined, context: noBytes, report: undefined, dot: undefined, writerId: undefined };
 }
 
 export const UpdateResponse: MessageFns<UpdateResponse> = {
@@ -3012,7 +3014,7 @@ export const UpdateResponse: MessageFns<UpdateResponse> = {
   fromJSON(object: any): UpdateResponse {
     return {
       value: isSet(object.value) ? MergedValue.fromJSON(object.value) : undefined,
-      context: isSet(object.context) ? bytesFromBase64(object.context) : new Uint8Array(0),
+      context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
       report: isSet(object.report) ? WriteReport.fromJSON(object.report) : undefined,
       dot: isSet(object.dot) ? Dot.fromJSON(object.dot) : undefined,
       writerId: isSet(object.writerId)
@@ -3051,7 +3053,7 @@ export const UpdateResponse: MessageFns<UpdateResponse> = {
     message.value = (object.value !== undefined && object.value !== null)
       ? MergedValue.fromPartial(object.value)
       : undefined;
-    message.context = object.context ?? new Uint8Array(0);
+    message.context = object.context ?? noBytes;
     message.report = (object.report !== undefined && object.report !== null)
       ? WriteReport.fromPartial(object.report)
       : undefined;
@@ -4159,7 +4161,7 @@ export const OperationResult: MessageFns<OperationResult> = {
 };
 
 function createBaseGetWriteOutcomeRequest(): GetWriteOutcomeRequest {
-  return { key: undefined, requestId: new Uint8Array(0), options: undefined };
+  return { key: undefined, requestId: noBytes, options: undefined };
 }
 
 export const GetWriteOutcomeRequest: MessageFns<GetWriteOutcomeRequest> = {
@@ -4232,7 +4234,7 @@ export const GetWriteOutcomeRequest: MessageFns<GetWriteOutcomeRequest> = {
         ? bytesFromBase64(object.requestId)
         : isSet(object.request_id)
         ? bytesFromBase64(object.request_id)
-        : new Uint8Array(0),
+        : noBytes,
       options: isSet(object.options) ? ReadOptions.fromJSON(object.options) : undefined,
     };
   },
@@ -4257,7 +4259,7 @@ export const GetWriteOutcomeRequest: MessageFns<GetWriteOutcomeRequest> = {
   fromPartial(object: DeepPartial<GetWriteOutcomeRequest>): GetWriteOutcomeRequest {
     const message = createBaseGetWriteOutcomeRequest();
     message.key = (object.key !== undefined && object.key !== null) ? Key.fromPartial(object.key) : undefined;
-    message.requestId = object.requestId ?? new Uint8Array(0);
+    message.requestId = object.requestId ?? noBytes;
     message.options = (object.options !== undefined && object.options !== null)
       ? ReadOptions.fromPartial(object.options)
       : undefined;
@@ -4266,7 +4268,7 @@ export const GetWriteOutcomeRequest: MessageFns<GetWriteOutcomeRequest> = {
 };
 
 function createBaseGetWriteOutcomeResponse(): GetWriteOutcomeResponse {
-  return { outcome: 0, dot: undefined, context: new Uint8Array(0) };
+  return { outcome: 0, dot: undefined, context: noBytes };
 }
 
 export const GetWriteOutcomeResponse: MessageFns<GetWriteOutcomeResponse> = {
@@ -4336,7 +4338,7 @@ export const GetWriteOutcomeResponse: MessageFns<GetWriteOutcomeResponse> = {
     return {
       outcome: isSet(object.outcome) ? getWriteOutcomeResponse_OutcomeFromJSON(object.outcome) : 0,
       dot: isSet(object.dot) ? Dot.fromJSON(object.dot) : undefined,
-      context: isSet(object.context) ? bytesFromBase64(object.context) : new Uint8Array(0),
+      context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
     };
   },
 
@@ -4361,13 +4363,13 @@ export const GetWriteOutcomeResponse: MessageFns<GetWriteOutcomeResponse> = {
     const message = createBaseGetWriteOutcomeResponse();
     message.outcome = object.outcome ?? 0;
     message.dot = (object.dot !== undefined && object.dot !== null) ? Dot.fromPartial(object.dot) : undefined;
-    message.context = object.context ?? new Uint8Array(0);
+    message.context = object.context ?? noBytes;
     return message;
   },
 };
 
 function createBaseScanRequest(): ScanRequest {
-  return { range: undefined, content: 0, options: undefined, resumeToken: new Uint8Array(0), limit: 0, reverse: false };
+  return { range: undefined, content: 0, options: undefined, resumeToken: noBytes, limit: 0, reverse: false };
 }
 
 export const ScanRequest: MessageFns<ScanRequest> = {
@@ -4475,7 +4477,7 @@ export const ScanRequest: MessageFns<ScanRequest> = {
         ? bytesFromBase64(object.resumeToken)
         : isSet(object.resume_token)
         ? bytesFromBase64(object.resume_token)
-        : new Uint8Array(0),
+        : noBytes,
       limit: isSet(object.limit) ? globalThis.Number(object.limit) : 0,
       reverse: isSet(object.reverse) ? globalThis.Boolean(object.reverse) : false,
     };
@@ -4516,7 +4518,7 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     message.options = (object.options !== undefined && object.options !== null)
       ? ReadOptions.fromPartial(object.options)
       : undefined;
-    message.resumeToken = object.resumeToken ?? new Uint8Array(0);
+    message.resumeToken = object.resumeToken ?? noBytes;
     message.limit = object.limit ?? 0;
     message.reverse = object.reverse ?? false;
     return message;
@@ -4524,7 +4526,7 @@ export const ScanRequest: MessageFns<ScanRequest> = {
 };
 
 function createBaseScanResponse(): ScanResponse {
-  return { rows: [], resumeToken: new Uint8Array(0), progress: undefined, done: false };
+  return { rows: [], resumeToken: noBytes, progress: undefined, done: false };
 }
 
 export const ScanResponse: MessageFns<ScanResponse> = {
@@ -4608,7 +4610,7 @@ export const ScanResponse: MessageFns<ScanResponse> = {
         ? bytesFromBase64(object.resumeToken)
         : isSet(object.resume_token)
         ? bytesFromBase64(object.resume_token)
-        : new Uint8Array(0),
+        : noBytes,
       progress: isSet(object.progress) ? ScanProgress.fromJSON(object.progress) : undefined,
       done: isSet(object.done) ? globalThis.Boolean(object.done) : false,
     };
@@ -4637,7 +4639,7 @@ export const ScanResponse: MessageFns<ScanResponse> = {
   fromPartial(object: DeepPartial<ScanResponse>): ScanResponse {
     const message = createBaseScanResponse();
     message.rows = object.rows?.map((e) => ScanRow.fromPartial(e)) || [];
-    message.resumeToken = object.resumeToken ?? new Uint8Array(0);
+    message.resumeToken = object.resumeToken ?? noBytes;
     message.progress = (object.progress !== undefined && object.progress !== null)
       ? ScanProgress.fromPartial(object.progress)
       : undefined;

@@ -9,6 +9,8 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Duration } from "../../google/protobuf/duration.ts";
 import { Timestamp } from "../../google/protobuf/timestamp.ts";
 
+const noBytes = new Uint8Array(0);
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/types.proto";
@@ -1099,7 +1101,7 @@ export interface ItemStatus {
 }
 
 function createBaseKey(): Key {
-  return { bucket: "", key: new Uint8Array(0), group: undefined, groupKey: undefined };
+  return { bucket: "", key: noBytes, group: undefined, groupKey: undefined };
 }
 
 export const Key: MessageFns<Key> = {
@@ -1179,7 +1181,7 @@ export const Key: MessageFns<Key> = {
   fromJSON(object: any): Key {
     return {
       bucket: isSet(object.bucket) ? globalThis.String(object.bucket) : "",
-      key: isSet(object.key) ? bytesFromBase64(object.key) : new Uint8Array(0),
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
       group: isSet(object.group) ? bytesFromBase64(object.group) : undefined,
       groupKey: isSet(object.groupKey)
         ? bytesFromBase64(object.groupKey)
@@ -1212,7 +1214,7 @@ export const Key: MessageFns<Key> = {
   fromPartial(object: DeepPartial<Key>): Key {
     const message = createBaseKey();
     message.bucket = object.bucket ?? "";
-    message.key = object.key ?? new Uint8Array(0);
+    message.key = object.key ?? noBytes;
     message.group = object.group ?? undefined;
     message.groupKey = object.groupKey ?? undefined;
     return message;
@@ -1220,7 +1222,7 @@ export const Key: MessageFns<Key> = {
 };
 
 function createBaseKeyRange(): KeyRange {
-  return { bucket: "", group: undefined, prefix: new Uint8Array(0), start: new Uint8Array(0), end: new Uint8Array(0) };
+  return { bucket: "", group: undefined, prefix: noBytes, start: noBytes, end: noBytes };
 }
 
 export const KeyRange: MessageFns<KeyRange> = {
@@ -1312,9 +1314,9 @@ export const KeyRange: MessageFns<KeyRange> = {
     return {
       bucket: isSet(object.bucket) ? globalThis.String(object.bucket) : "",
       group: isSet(object.group) ? bytesFromBase64(object.group) : undefined,
-      prefix: isSet(object.prefix) ? bytesFromBase64(object.prefix) : new Uint8Array(0),
-      start: isSet(object.start) ? bytesFromBase64(object.start) : new Uint8Array(0),
-      end: isSet(object.end) ? bytesFromBase64(object.end) : new Uint8Array(0),
+      prefix: isSet(object.prefix) ? bytesFromBase64(object.prefix) : noBytes,
+      start: isSet(object.start) ? bytesFromBase64(object.start) : noBytes,
+      end: isSet(object.end) ? bytesFromBase64(object.end) : noBytes,
     };
   },
 
@@ -1345,15 +1347,15 @@ export const KeyRange: MessageFns<KeyRange> = {
     const message = createBaseKeyRange();
     message.bucket = object.bucket ?? "";
     message.group = object.group ?? undefined;
-    message.prefix = object.prefix ?? new Uint8Array(0);
-    message.start = object.start ?? new Uint8Array(0);
-    message.end = object.end ?? new Uint8Array(0);
+    message.prefix = object.prefix ?? noBytes;
+    message.start = object.start ?? noBytes;
+    message.end = object.end ?? noBytes;
     return message;
   },
 };
 
 function createBaseValue(): Value {
-  return { data: new Uint8Array(0), contentType: "", metadata: {} };
+  return { data: noBytes, contentType: "", metadata: {} };
 }
 
 export const Value: MessageFns<Value> = {
@@ -1424,7 +1426,7 @@ export const Value: MessageFns<Value> = {
 
   fromJSON(object: any): Value {
     return {
-      data: isSet(object.data) ? bytesFromBase64(object.data) : new Uint8Array(0),
+      data: isSet(object.data) ? bytesFromBase64(object.data) : noBytes,
       contentType: isSet(object.contentType)
         ? globalThis.String(object.contentType)
         : isSet(object.content_type)
@@ -1472,7 +1474,7 @@ export const Value: MessageFns<Value> = {
   },
   fromPartial(object: DeepPartial<Value>): Value {
     const message = createBaseValue();
-    message.data = object.data ?? new Uint8Array(0);
+    message.data = object.data ?? noBytes;
     message.contentType = object.contentType ?? "";
     message.metadata = (globalThis.Object.entries(object.metadata ?? {}) as [string, string][]).reduce(
       (acc: { [key: string]: string }, [key, value]: [string, string]) => {
@@ -2408,7 +2410,7 @@ export const Members: MessageFns<Members> = {
 };
 
 function createBaseReadOptions(): ReadOptions {
-  return { strength: undefined, minContext: new Uint8Array(0), onConflict: 0, omitData: false, fallback: [] };
+  return { strength: undefined, minContext: noBytes, onConflict: 0, omitData: false, fallback: [] };
 }
 
 export const ReadOptions: MessageFns<ReadOptions> = {
@@ -2534,7 +2536,7 @@ export const ReadOptions: MessageFns<ReadOptions> = {
         ? bytesFromBase64(object.minContext)
         : isSet(object.min_context)
         ? bytesFromBase64(object.min_context)
-        : new Uint8Array(0),
+        : noBytes,
       onConflict: isSet(object.onConflict)
         ? conflictModeFromJSON(object.onConflict)
         : isSet(object.on_conflict)
@@ -2592,7 +2594,7 @@ export const ReadOptions: MessageFns<ReadOptions> = {
         break;
       }
     }
-    message.minContext = object.minContext ?? new Uint8Array(0);
+    message.minContext = object.minContext ?? noBytes;
     message.onConflict = object.onConflict ?? 0;
     message.omitData = object.omitData ?? false;
     message.fallback = object.fallback?.map((e) => e) || [];
@@ -2601,7 +2603,7 @@ export const ReadOptions: MessageFns<ReadOptions> = {
 };
 
 function createBaseWriteOptions(): WriteOptions {
-  return { strength: undefined, handoff: 0, durability: 0, requestId: new Uint8Array(0), retry: undefined };
+  return { strength: undefined, handoff: 0, durability: 0, requestId: noBytes, retry: undefined };
 }
 
 export const WriteOptions: MessageFns<WriteOptions> = {
@@ -2715,7 +2717,7 @@ export const WriteOptions: MessageFns<WriteOptions> = {
         ? bytesFromBase64(object.requestId)
         : isSet(object.request_id)
         ? bytesFromBase64(object.request_id)
-        : new Uint8Array(0),
+        : noBytes,
       retry: isSet(object.retry) ? globalThis.Boolean(object.retry) : undefined,
     };
   },
@@ -2763,7 +2765,7 @@ export const WriteOptions: MessageFns<WriteOptions> = {
     }
     message.handoff = object.handoff ?? 0;
     message.durability = object.durability ?? 0;
-    message.requestId = object.requestId ?? new Uint8Array(0);
+    message.requestId = object.requestId ?? noBytes;
     message.retry = object.retry ?? undefined;
     return message;
   },
@@ -3142,7 +3144,7 @@ function createBaseErrorDetail(): ErrorDetail {
     answered: 0,
     failures: [],
     topologyEpoch: 0,
-    context: new Uint8Array(0),
+    context: noBytes,
     field: "",
   };
 }
@@ -3327,7 +3329,7 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
         : isSet(object.topology_epoch)
         ? globalThis.Number(object.topology_epoch)
         : 0,
-      context: isSet(object.context) ? bytesFromBase64(object.context) : new Uint8Array(0),
+      context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
       field: isSet(object.field) ? globalThis.String(object.field) : "",
     };
   },
@@ -3386,7 +3388,7 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
     message.answered = object.answered ?? 0;
     message.failures = object.failures?.map((e) => ReplicaFailure.fromPartial(e)) || [];
     message.topologyEpoch = object.topologyEpoch ?? 0;
-    message.context = object.context ?? new Uint8Array(0);
+    message.context = object.context ?? noBytes;
     message.field = object.field ?? "";
     return message;
   },

@@ -11,6 +11,8 @@ import { Timestamp } from "../../google/protobuf/timestamp.ts";
 import { GetResponse } from "./kv.ts";
 import { Key, KeyRange } from "./types.ts";
 
+const noBytes = new Uint8Array(0);
+
 export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/watch.proto";
@@ -83,7 +85,7 @@ export interface KeyChange {
 }
 
 function createBaseWatchRequest(): WatchRequest {
-  return { target: undefined, resumeToken: new Uint8Array(0), includeCurrent: false, omitData: false };
+  return { target: undefined, resumeToken: noBytes, includeCurrent: false, omitData: false };
 }
 
 export const WatchRequest: MessageFns<WatchRequest> = {
@@ -184,7 +186,7 @@ export const WatchRequest: MessageFns<WatchRequest> = {
         ? bytesFromBase64(object.resumeToken)
         : isSet(object.resume_token)
         ? bytesFromBase64(object.resume_token)
-        : new Uint8Array(0),
+        : noBytes,
       includeCurrent: isSet(object.includeCurrent)
         ? globalThis.Boolean(object.includeCurrent)
         : isSet(object.include_current)
@@ -236,7 +238,7 @@ export const WatchRequest: MessageFns<WatchRequest> = {
         break;
       }
     }
-    message.resumeToken = object.resumeToken ?? new Uint8Array(0);
+    message.resumeToken = object.resumeToken ?? noBytes;
     message.includeCurrent = object.includeCurrent ?? false;
     message.omitData = object.omitData ?? false;
     return message;
@@ -244,7 +246,7 @@ export const WatchRequest: MessageFns<WatchRequest> = {
 };
 
 function createBaseWatchResponse(): WatchResponse {
-  return { changes: [], gap: false, synced: false, completeUntil: undefined, resumeToken: new Uint8Array(0) };
+  return { changes: [], gap: false, synced: false, completeUntil: undefined, resumeToken: noBytes };
 }
 
 export const WatchResponse: MessageFns<WatchResponse> = {
@@ -346,7 +348,7 @@ export const WatchResponse: MessageFns<WatchResponse> = {
         ? bytesFromBase64(object.resumeToken)
         : isSet(object.resume_token)
         ? bytesFromBase64(object.resume_token)
-        : new Uint8Array(0),
+        : noBytes,
     };
   },
 
@@ -381,7 +383,7 @@ export const WatchResponse: MessageFns<WatchResponse> = {
     message.completeUntil = (object.completeUntil !== undefined && object.completeUntil !== null)
       ? Timestamp.fromPartial(object.completeUntil)
       : undefined;
-    message.resumeToken = object.resumeToken ?? new Uint8Array(0);
+    message.resumeToken = object.resumeToken ?? noBytes;
     return message;
   },
 };

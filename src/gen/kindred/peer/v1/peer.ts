@@ -9,6 +9,8 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { CallContext, CallOptions } from "nice-grpc-common";
 import { Dot } from "../../v1/types.ts";
 
+const noBytes = new Uint8Array(0);
+
 export const protobufPackage = "kindred.peer.v1";
 
 export const protobufFileName = "kindred/peer/v1/peer.proto";
@@ -2776,7 +2778,7 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
 };
 
 function createBaseReadRecord(): ReadRecord {
-  return { key: new Uint8Array(0), digestOnly: false };
+  return { key: noBytes, digestOnly: false };
 }
 
 export const ReadRecord: MessageFns<ReadRecord> = {
@@ -2833,7 +2835,7 @@ export const ReadRecord: MessageFns<ReadRecord> = {
 
   fromJSON(object: any): ReadRecord {
     return {
-      key: isSet(object.key) ? bytesFromBase64(object.key) : new Uint8Array(0),
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
       digestOnly: isSet(object.digestOnly)
         ? globalThis.Boolean(object.digestOnly)
         : isSet(object.digest_only)
@@ -2858,14 +2860,14 @@ export const ReadRecord: MessageFns<ReadRecord> = {
   },
   fromPartial(object: DeepPartial<ReadRecord>): ReadRecord {
     const message = createBaseReadRecord();
-    message.key = object.key ?? new Uint8Array(0);
+    message.key = object.key ?? noBytes;
     message.digestOnly = object.digestOnly ?? false;
     return message;
   },
 };
 
 function createBaseMergeRecord(): MergeRecord {
-  return { key: new Uint8Array(0), record: new Uint8Array(0), origin: 0, sync: false, receiverMark: 0 };
+  return { key: noBytes, record: noBytes, origin: 0, sync: false, receiverMark: 0 };
 }
 
 export const MergeRecord: MessageFns<MergeRecord> = {
@@ -2955,8 +2957,8 @@ export const MergeRecord: MessageFns<MergeRecord> = {
 
   fromJSON(object: any): MergeRecord {
     return {
-      key: isSet(object.key) ? bytesFromBase64(object.key) : new Uint8Array(0),
-      record: isSet(object.record) ? bytesFromBase64(object.record) : new Uint8Array(0),
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
+      record: isSet(object.record) ? bytesFromBase64(object.record) : noBytes,
       origin: isSet(object.origin) ? originFromJSON(object.origin) : 0,
       sync: isSet(object.sync) ? globalThis.Boolean(object.sync) : false,
       receiverMark: isSet(object.receiverMark)
@@ -2992,8 +2994,8 @@ export const MergeRecord: MessageFns<MergeRecord> = {
   },
   fromPartial(object: DeepPartial<MergeRecord>): MergeRecord {
     const message = createBaseMergeRecord();
-    message.key = object.key ?? new Uint8Array(0);
-    message.record = object.record ?? new Uint8Array(0);
+    message.key = object.key ?? noBytes;
+    message.record = object.record ?? noBytes;
     message.origin = object.origin ?? 0;
     message.sync = object.sync ?? false;
     message.receiverMark = object.receiverMark ?? 0;
@@ -3002,7 +3004,7 @@ export const MergeRecord: MessageFns<MergeRecord> = {
 };
 
 function createBaseForwardedOperation(): ForwardedOperation {
-  return { operation: new Uint8Array(0) };
+  return { operation: noBytes };
 }
 
 export const ForwardedOperation: MessageFns<ForwardedOperation> = {
@@ -3047,7 +3049,7 @@ export const ForwardedOperation: MessageFns<ForwardedOperation> = {
   },
 
   fromJSON(object: any): ForwardedOperation {
-    return { operation: isSet(object.operation) ? bytesFromBase64(object.operation) : new Uint8Array(0) };
+    return { operation: isSet(object.operation) ? bytesFromBase64(object.operation) : noBytes };
   },
 
   toJSON(message: ForwardedOperation): unknown {
@@ -3063,13 +3065,13 @@ export const ForwardedOperation: MessageFns<ForwardedOperation> = {
   },
   fromPartial(object: DeepPartial<ForwardedOperation>): ForwardedOperation {
     const message = createBaseForwardedOperation();
-    message.operation = object.operation ?? new Uint8Array(0);
+    message.operation = object.operation ?? noBytes;
     return message;
   },
 };
 
 function createBaseFindWrite(): FindWrite {
-  return { key: new Uint8Array(0), requestId: new Uint8Array(0) };
+  return { key: noBytes, requestId: noBytes };
 }
 
 export const FindWrite: MessageFns<FindWrite> = {
@@ -3126,12 +3128,12 @@ export const FindWrite: MessageFns<FindWrite> = {
 
   fromJSON(object: any): FindWrite {
     return {
-      key: isSet(object.key) ? bytesFromBase64(object.key) : new Uint8Array(0),
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
       requestId: isSet(object.requestId)
         ? bytesFromBase64(object.requestId)
         : isSet(object.request_id)
         ? bytesFromBase64(object.request_id)
-        : new Uint8Array(0),
+        : noBytes,
     };
   },
 
@@ -3151,14 +3153,14 @@ export const FindWrite: MessageFns<FindWrite> = {
   },
   fromPartial(object: DeepPartial<FindWrite>): FindWrite {
     const message = createBaseFindWrite();
-    message.key = object.key ?? new Uint8Array(0);
-    message.requestId = object.requestId ?? new Uint8Array(0);
+    message.key = object.key ?? noBytes;
+    message.requestId = object.requestId ?? noBytes;
     return message;
   },
 };
 
 function createBaseKeepHint(): KeepHint {
-  return { target: "", key: new Uint8Array(0), record: new Uint8Array(0), targetMark: 0 };
+  return { target: "", key: noBytes, record: noBytes, targetMark: 0 };
 }
 
 export const KeepHint: MessageFns<KeepHint> = {
@@ -3238,8 +3240,8 @@ export const KeepHint: MessageFns<KeepHint> = {
   fromJSON(object: any): KeepHint {
     return {
       target: isSet(object.target) ? globalThis.String(object.target) : "",
-      key: isSet(object.key) ? bytesFromBase64(object.key) : new Uint8Array(0),
-      record: isSet(object.record) ? bytesFromBase64(object.record) : new Uint8Array(0),
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
+      record: isSet(object.record) ? bytesFromBase64(object.record) : noBytes,
       targetMark: isSet(object.targetMark)
         ? globalThis.Number(object.targetMark)
         : isSet(object.target_mark)
@@ -3271,8 +3273,8 @@ export const KeepHint: MessageFns<KeepHint> = {
   fromPartial(object: DeepPartial<KeepHint>): KeepHint {
     const message = createBaseKeepHint();
     message.target = object.target ?? "";
-    message.key = object.key ?? new Uint8Array(0);
-    message.record = object.record ?? new Uint8Array(0);
+    message.key = object.key ?? noBytes;
+    message.record = object.record ?? noBytes;
     message.targetMark = object.targetMark ?? 0;
     return message;
   },
@@ -3410,7 +3412,7 @@ export const ReadTree: MessageFns<ReadTree> = {
 };
 
 function createBaseListLeaf(): ListLeaf {
-  return { replication: 0, partition: 0, leaves: [], after: new Uint8Array(0), limit: 0, changing: false };
+  return { replication: 0, partition: 0, leaves: [], after: noBytes, limit: 0, changing: false };
 }
 
 export const ListLeaf: MessageFns<ListLeaf> = {
@@ -3528,7 +3530,7 @@ export const ListLeaf: MessageFns<ListLeaf> = {
       replication: isSet(object.replication) ? globalThis.Number(object.replication) : 0,
       partition: isSet(object.partition) ? globalThis.Number(object.partition) : 0,
       leaves: globalThis.Array.isArray(object?.leaves) ? object.leaves.map((e: any) => globalThis.Number(e)) : [],
-      after: isSet(object.after) ? bytesFromBase64(object.after) : new Uint8Array(0),
+      after: isSet(object.after) ? bytesFromBase64(object.after) : noBytes,
       limit: isSet(object.limit) ? globalThis.Number(object.limit) : 0,
       changing: isSet(object.changing) ? globalThis.Boolean(object.changing) : false,
     };
@@ -3565,7 +3567,7 @@ export const ListLeaf: MessageFns<ListLeaf> = {
     message.replication = object.replication ?? 0;
     message.partition = object.partition ?? 0;
     message.leaves = object.leaves?.map((e) => e) || [];
-    message.after = object.after ?? new Uint8Array(0);
+    message.after = object.after ?? noBytes;
     message.limit = object.limit ?? 0;
     message.changing = object.changing ?? false;
     return message;
@@ -3860,7 +3862,7 @@ export const ReadChange: MessageFns<ReadChange> = {
 };
 
 function createBaseReadRange(): ReadRange {
-  return { partition: 0, after: new Uint8Array(0), bytesMax: 0 };
+  return { partition: 0, after: noBytes, bytesMax: 0 };
 }
 
 export const ReadRange: MessageFns<ReadRange> = {
@@ -3929,7 +3931,7 @@ export const ReadRange: MessageFns<ReadRange> = {
   fromJSON(object: any): ReadRange {
     return {
       partition: isSet(object.partition) ? globalThis.Number(object.partition) : 0,
-      after: isSet(object.after) ? bytesFromBase64(object.after) : new Uint8Array(0),
+      after: isSet(object.after) ? bytesFromBase64(object.after) : noBytes,
       bytesMax: isSet(object.bytesMax)
         ? globalThis.Number(object.bytesMax)
         : isSet(object.bytes_max)
@@ -3958,7 +3960,7 @@ export const ReadRange: MessageFns<ReadRange> = {
   fromPartial(object: DeepPartial<ReadRange>): ReadRange {
     const message = createBaseReadRange();
     message.partition = object.partition ?? 0;
-    message.after = object.after ?? new Uint8Array(0);
+    message.after = object.after ?? noBytes;
     message.bytesMax = object.bytesMax ?? 0;
     return message;
   },
@@ -3968,9 +3970,9 @@ function createBaseAskOwner(): AskOwner {
   return {
     step: 0,
     store: 0,
-    key: new Uint8Array(0),
+    key: noBytes,
     round: 0,
-    record: new Uint8Array(0),
+    record: noBytes,
     stampOnly: false,
     mends: 0,
     stamp: 0,
@@ -4159,9 +4161,9 @@ export const AskOwner: MessageFns<AskOwner> = {
     return {
       step: isSet(object.step) ? askOwner_StepFromJSON(object.step) : 0,
       store: isSet(object.store) ? globalThis.Number(object.store) : 0,
-      key: isSet(object.key) ? bytesFromBase64(object.key) : new Uint8Array(0),
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
       round: isSet(object.round) ? globalThis.Number(object.round) : 0,
-      record: isSet(object.record) ? bytesFromBase64(object.record) : new Uint8Array(0),
+      record: isSet(object.record) ? bytesFromBase64(object.record) : noBytes,
       stampOnly: isSet(object.stampOnly)
         ? globalThis.Boolean(object.stampOnly)
         : isSet(object.stamp_only)
@@ -4236,9 +4238,9 @@ export const AskOwner: MessageFns<AskOwner> = {
     const message = createBaseAskOwner();
     message.step = object.step ?? 0;
     message.store = object.store ?? 0;
-    message.key = object.key ?? new Uint8Array(0);
+    message.key = object.key ?? noBytes;
     message.round = object.round ?? 0;
-    message.record = object.record ?? new Uint8Array(0);
+    message.record = object.record ?? noBytes;
     message.stampOnly = object.stampOnly ?? false;
     message.mends = object.mends ?? 0;
     message.stamp = object.stamp ?? 0;
@@ -4253,8 +4255,8 @@ export const AskOwner: MessageFns<AskOwner> = {
 
 function createBaseLeadKey(): LeadKey {
   return {
-    operation: new Uint8Array(0),
-    key: new Uint8Array(0),
+    operation: noBytes,
+    key: noBytes,
     replaces: 0,
     relay: false,
     damagedStore: 0,
@@ -4360,8 +4362,8 @@ export const LeadKey: MessageFns<LeadKey> = {
 
   fromJSON(object: any): LeadKey {
     return {
-      operation: isSet(object.operation) ? bytesFromBase64(object.operation) : new Uint8Array(0),
-      key: isSet(object.key) ? bytesFromBase64(object.key) : new Uint8Array(0),
+      operation: isSet(object.operation) ? bytesFromBase64(object.operation) : noBytes,
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
       replaces: isSet(object.replaces) ? globalThis.Number(object.replaces) : 0,
       relay: isSet(object.relay) ? globalThis.Boolean(object.relay) : false,
       damagedStore: isSet(object.damagedStore)
@@ -4401,8 +4403,8 @@ export const LeadKey: MessageFns<LeadKey> = {
   },
   fromPartial(object: DeepPartial<LeadKey>): LeadKey {
     const message = createBaseLeadKey();
-    message.operation = object.operation ?? new Uint8Array(0);
-    message.key = object.key ?? new Uint8Array(0);
+    message.operation = object.operation ?? noBytes;
+    message.key = object.key ?? noBytes;
     message.replaces = object.replaces ?? 0;
     message.relay = object.relay ?? false;
     message.damagedStore = object.damagedStore ?? 0;
@@ -4872,14 +4874,14 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
 function createBaseFollowChanges(): FollowChanges {
   return {
     step: 0,
-    from: new Uint8Array(0),
-    to: new Uint8Array(0),
+    from: noBytes,
+    to: noBytes,
     homes: [],
     log: 0,
     position: 0,
     waitMs: 0,
     partition: 0,
-    after: new Uint8Array(0),
+    after: noBytes,
   };
 }
 
@@ -5015,8 +5017,8 @@ export const FollowChanges: MessageFns<FollowChanges> = {
   fromJSON(object: any): FollowChanges {
     return {
       step: isSet(object.step) ? followChanges_StepFromJSON(object.step) : 0,
-      from: isSet(object.from) ? bytesFromBase64(object.from) : new Uint8Array(0),
-      to: isSet(object.to) ? bytesFromBase64(object.to) : new Uint8Array(0),
+      from: isSet(object.from) ? bytesFromBase64(object.from) : noBytes,
+      to: isSet(object.to) ? bytesFromBase64(object.to) : noBytes,
       homes: globalThis.Array.isArray(object?.homes) ? object.homes.map((e: any) => globalThis.String(e)) : [],
       log: isSet(object.log) ? globalThis.Number(object.log) : 0,
       position: isSet(object.position) ? globalThis.Number(object.position) : 0,
@@ -5026,7 +5028,7 @@ export const FollowChanges: MessageFns<FollowChanges> = {
         ? globalThis.Number(object.wait_ms)
         : 0,
       partition: isSet(object.partition) ? globalThis.Number(object.partition) : 0,
-      after: isSet(object.after) ? bytesFromBase64(object.after) : new Uint8Array(0),
+      after: isSet(object.after) ? bytesFromBase64(object.after) : noBytes,
     };
   },
 
@@ -5068,14 +5070,14 @@ export const FollowChanges: MessageFns<FollowChanges> = {
   fromPartial(object: DeepPartial<FollowChanges>): FollowChanges {
     const message = createBaseFollowChanges();
     message.step = object.step ?? 0;
-    message.from = object.from ?? new Uint8Array(0);
-    message.to = object.to ?? new Uint8Array(0);
+    message.from = object.from ?? noBytes;
+    message.to = object.to ?? noBytes;
     message.homes = object.homes?.map((e) => e) || [];
     message.log = object.log ?? 0;
     message.position = object.position ?? 0;
     message.waitMs = object.waitMs ?? 0;
     message.partition = object.partition ?? 0;
-    message.after = object.after ?? new Uint8Array(0);
+    message.after = object.after ?? noBytes;
     return message;
   },
 };
@@ -5089,7 +5091,7 @@ function createBaseFollowedChanges(): FollowedChanges {
     knownUntil: 0,
     done: false,
     partition: 0,
-    after: new Uint8Array(0),
+    after: noBytes,
     others: [],
     end: 0,
   };
@@ -5248,7 +5250,7 @@ export const FollowedChanges: MessageFns<FollowedChanges> = {
         : 0,
       done: isSet(object.done) ? globalThis.Boolean(object.done) : false,
       partition: isSet(object.partition) ? globalThis.Number(object.partition) : 0,
-      after: isSet(object.after) ? bytesFromBase64(object.after) : new Uint8Array(0),
+      after: isSet(object.after) ? bytesFromBase64(object.after) : noBytes,
       others: globalThis.Array.isArray(object?.others) ? object.others.map((e: any) => LogPlace.fromJSON(e)) : [],
       end: isSet(object.end) ? globalThis.Number(object.end) : 0,
     };
@@ -5301,7 +5303,7 @@ export const FollowedChanges: MessageFns<FollowedChanges> = {
     message.knownUntil = object.knownUntil ?? 0;
     message.done = object.done ?? false;
     message.partition = object.partition ?? 0;
-    message.after = object.after ?? new Uint8Array(0);
+    message.after = object.after ?? noBytes;
     message.others = object.others?.map((e) => LogPlace.fromPartial(e)) || [];
     message.end = object.end ?? 0;
     return message;
@@ -5413,7 +5415,7 @@ function createBaseOwnerAnswer(): OwnerAnswer {
   return {
     kind: 0,
     stamp: 0,
-    record: new Uint8Array(0),
+    record: noBytes,
     floor: 0,
     round: 0,
     leaderStore: 0,
@@ -5544,7 +5546,7 @@ export const OwnerAnswer: MessageFns<OwnerAnswer> = {
     return {
       kind: isSet(object.kind) ? ownerAnswer_KindFromJSON(object.kind) : 0,
       stamp: isSet(object.stamp) ? globalThis.Number(object.stamp) : 0,
-      record: isSet(object.record) ? bytesFromBase64(object.record) : new Uint8Array(0),
+      record: isSet(object.record) ? bytesFromBase64(object.record) : noBytes,
       floor: isSet(object.floor) ? globalThis.Number(object.floor) : 0,
       round: isSet(object.round) ? globalThis.Number(object.round) : 0,
       leaderStore: isSet(object.leaderStore)
@@ -5597,7 +5599,7 @@ export const OwnerAnswer: MessageFns<OwnerAnswer> = {
     const message = createBaseOwnerAnswer();
     message.kind = object.kind ?? 0;
     message.stamp = object.stamp ?? 0;
-    message.record = object.record ?? new Uint8Array(0);
+    message.record = object.record ?? noBytes;
     message.floor = object.floor ?? 0;
     message.round = object.round ?? 0;
     message.leaderStore = object.leaderStore ?? 0;
@@ -5608,7 +5610,7 @@ export const OwnerAnswer: MessageFns<OwnerAnswer> = {
 };
 
 function createBaseKeyLed(): KeyLed {
-  return { led: false, result: new Uint8Array(0), leader: "", round: 0 };
+  return { led: false, result: noBytes, leader: "", round: 0 };
 }
 
 export const KeyLed: MessageFns<KeyLed> = {
@@ -5688,7 +5690,7 @@ export const KeyLed: MessageFns<KeyLed> = {
   fromJSON(object: any): KeyLed {
     return {
       led: isSet(object.led) ? globalThis.Boolean(object.led) : false,
-      result: isSet(object.result) ? bytesFromBase64(object.result) : new Uint8Array(0),
+      result: isSet(object.result) ? bytesFromBase64(object.result) : noBytes,
       leader: isSet(object.leader) ? globalThis.String(object.leader) : "",
       round: isSet(object.round) ? globalThis.Number(object.round) : 0,
     };
@@ -5717,7 +5719,7 @@ export const KeyLed: MessageFns<KeyLed> = {
   fromPartial(object: DeepPartial<KeyLed>): KeyLed {
     const message = createBaseKeyLed();
     message.led = object.led ?? false;
-    message.result = object.result ?? new Uint8Array(0);
+    message.result = object.result ?? noBytes;
     message.leader = object.leader ?? "";
     message.round = object.round ?? 0;
     return message;
@@ -6312,7 +6314,7 @@ export const RecordRange: MessageFns<RecordRange> = {
 };
 
 function createBaseRangeEntry(): RangeEntry {
-  return { key: new Uint8Array(0), record: new Uint8Array(0) };
+  return { key: noBytes, record: noBytes };
 }
 
 export const RangeEntry: MessageFns<RangeEntry> = {
@@ -6369,8 +6371,8 @@ export const RangeEntry: MessageFns<RangeEntry> = {
 
   fromJSON(object: any): RangeEntry {
     return {
-      key: isSet(object.key) ? bytesFromBase64(object.key) : new Uint8Array(0),
-      record: isSet(object.record) ? bytesFromBase64(object.record) : new Uint8Array(0),
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
+      record: isSet(object.record) ? bytesFromBase64(object.record) : noBytes,
     };
   },
 
@@ -6390,8 +6392,8 @@ export const RangeEntry: MessageFns<RangeEntry> = {
   },
   fromPartial(object: DeepPartial<RangeEntry>): RangeEntry {
     const message = createBaseRangeEntry();
-    message.key = object.key ?? new Uint8Array(0);
-    message.record = object.record ?? new Uint8Array(0);
+    message.key = object.key ?? noBytes;
+    message.record = object.record ?? noBytes;
     return message;
   },
 };
@@ -6464,7 +6466,7 @@ export const HintKept: MessageFns<HintKept> = {
 };
 
 function createBaseTreeHashes(): TreeHashes {
-  return { ready: false, hashes: new Uint8Array(0), log: undefined, logPosition: undefined };
+  return { ready: false, hashes: noBytes, log: undefined, logPosition: undefined };
 }
 
 export const TreeHashes: MessageFns<TreeHashes> = {
@@ -6544,7 +6546,7 @@ export const TreeHashes: MessageFns<TreeHashes> = {
   fromJSON(object: any): TreeHashes {
     return {
       ready: isSet(object.ready) ? globalThis.Boolean(object.ready) : false,
-      hashes: isSet(object.hashes) ? bytesFromBase64(object.hashes) : new Uint8Array(0),
+      hashes: isSet(object.hashes) ? bytesFromBase64(object.hashes) : noBytes,
       log: isSet(object.log) ? globalThis.Number(object.log) : undefined,
       logPosition: isSet(object.logPosition)
         ? globalThis.Number(object.logPosition)
@@ -6577,7 +6579,7 @@ export const TreeHashes: MessageFns<TreeHashes> = {
   fromPartial(object: DeepPartial<TreeHashes>): TreeHashes {
     const message = createBaseTreeHashes();
     message.ready = object.ready ?? false;
-    message.hashes = object.hashes ?? new Uint8Array(0);
+    message.hashes = object.hashes ?? noBytes;
     message.log = object.log ?? undefined;
     message.logPosition = object.logPosition ?? undefined;
     return message;
@@ -6670,7 +6672,7 @@ export const LeafEntries: MessageFns<LeafEntries> = {
 };
 
 function createBaseLeafEntry(): LeafEntry {
-  return { key: new Uint8Array(0), digest: new Uint8Array(0) };
+  return { key: noBytes, digest: noBytes };
 }
 
 export const LeafEntry: MessageFns<LeafEntry> = {
@@ -6727,8 +6729,8 @@ export const LeafEntry: MessageFns<LeafEntry> = {
 
   fromJSON(object: any): LeafEntry {
     return {
-      key: isSet(object.key) ? bytesFromBase64(object.key) : new Uint8Array(0),
-      digest: isSet(object.digest) ? bytesFromBase64(object.digest) : new Uint8Array(0),
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
+      digest: isSet(object.digest) ? bytesFromBase64(object.digest) : noBytes,
     };
   },
 
@@ -6748,8 +6750,8 @@ export const LeafEntry: MessageFns<LeafEntry> = {
   },
   fromPartial(object: DeepPartial<LeafEntry>): LeafEntry {
     const message = createBaseLeafEntry();
-    message.key = object.key ?? new Uint8Array(0);
-    message.digest = object.digest ?? new Uint8Array(0);
+    message.key = object.key ?? noBytes;
+    message.digest = object.digest ?? noBytes;
     return message;
   },
 };
@@ -7311,7 +7313,7 @@ export const CollectedPartition: MessageFns<CollectedPartition> = {
 };
 
 function createBaseStoredRecord(): StoredRecord {
-  return { record: new Uint8Array(0), digest: new Uint8Array(0), found: false };
+  return { record: noBytes, digest: noBytes, found: false };
 }
 
 export const StoredRecord: MessageFns<StoredRecord> = {
@@ -7379,8 +7381,8 @@ export const StoredRecord: MessageFns<StoredRecord> = {
 
   fromJSON(object: any): StoredRecord {
     return {
-      record: isSet(object.record) ? bytesFromBase64(object.record) : new Uint8Array(0),
-      digest: isSet(object.digest) ? bytesFromBase64(object.digest) : new Uint8Array(0),
+      record: isSet(object.record) ? bytesFromBase64(object.record) : noBytes,
+      digest: isSet(object.digest) ? bytesFromBase64(object.digest) : noBytes,
       found: isSet(object.found) ? globalThis.Boolean(object.found) : false,
     };
   },
@@ -7404,8 +7406,8 @@ export const StoredRecord: MessageFns<StoredRecord> = {
   },
   fromPartial(object: DeepPartial<StoredRecord>): StoredRecord {
     const message = createBaseStoredRecord();
-    message.record = object.record ?? new Uint8Array(0);
-    message.digest = object.digest ?? new Uint8Array(0);
+    message.record = object.record ?? noBytes;
+    message.digest = object.digest ?? noBytes;
     message.found = object.found ?? false;
     return message;
   },
@@ -8660,7 +8662,7 @@ export const MemberDelta: MessageFns<MemberDelta> = {
 };
 
 function createBaseStateEntry(): StateEntry {
-  return { key: "", value: new Uint8Array(0), version: 0 };
+  return { key: "", value: noBytes, version: 0 };
 }
 
 export const StateEntry: MessageFns<StateEntry> = {
@@ -8729,7 +8731,7 @@ export const StateEntry: MessageFns<StateEntry> = {
   fromJSON(object: any): StateEntry {
     return {
       key: isSet(object.key) ? globalThis.String(object.key) : "",
-      value: isSet(object.value) ? bytesFromBase64(object.value) : new Uint8Array(0),
+      value: isSet(object.value) ? bytesFromBase64(object.value) : noBytes,
       version: isSet(object.version) ? globalThis.Number(object.version) : 0,
     };
   },
@@ -8754,7 +8756,7 @@ export const StateEntry: MessageFns<StateEntry> = {
   fromPartial(object: DeepPartial<StateEntry>): StateEntry {
     const message = createBaseStateEntry();
     message.key = object.key ?? "";
-    message.value = object.value ?? new Uint8Array(0);
+    message.value = object.value ?? noBytes;
     message.version = object.version ?? 0;
     return message;
   },
@@ -8764,8 +8766,8 @@ function createBaseScanPartition(): ScanPartition {
   return {
     replication: 0,
     partition: 0,
-    from: new Uint8Array(0),
-    to: new Uint8Array(0),
+    from: noBytes,
+    to: noBytes,
     content: 0,
     withDeleted: false,
     recordsMax: 0,
@@ -8921,8 +8923,8 @@ export const ScanPartition: MessageFns<ScanPartition> = {
     return {
       replication: isSet(object.replication) ? globalThis.Number(object.replication) : 0,
       partition: isSet(object.partition) ? globalThis.Number(object.partition) : 0,
-      from: isSet(object.from) ? bytesFromBase64(object.from) : new Uint8Array(0),
-      to: isSet(object.to) ? bytesFromBase64(object.to) : new Uint8Array(0),
+      from: isSet(object.from) ? bytesFromBase64(object.from) : noBytes,
+      to: isSet(object.to) ? bytesFromBase64(object.to) : noBytes,
       content: isSet(object.content) ? scanPartition_ContentFromJSON(object.content) : 0,
       withDeleted: isSet(object.withDeleted)
         ? globalThis.Boolean(object.withDeleted)
@@ -8978,8 +8980,8 @@ export const ScanPartition: MessageFns<ScanPartition> = {
     const message = createBaseScanPartition();
     message.replication = object.replication ?? 0;
     message.partition = object.partition ?? 0;
-    message.from = object.from ?? new Uint8Array(0);
-    message.to = object.to ?? new Uint8Array(0);
+    message.from = object.from ?? noBytes;
+    message.to = object.to ?? noBytes;
     message.content = object.content ?? 0;
     message.withDeleted = object.withDeleted ?? false;
     message.recordsMax = object.recordsMax ?? 0;
@@ -8990,7 +8992,7 @@ export const ScanPartition: MessageFns<ScanPartition> = {
 };
 
 function createBaseScannedPartition(): ScannedPartition {
-  return { records: [], through: new Uint8Array(0), hash: new Uint8Array(0), reverse: false, further: [] };
+  return { records: [], through: noBytes, hash: noBytes, reverse: false, further: [] };
 }
 
 export const ScannedPartition: MessageFns<ScannedPartition> = {
@@ -9083,8 +9085,8 @@ export const ScannedPartition: MessageFns<ScannedPartition> = {
       records: globalThis.Array.isArray(object?.records)
         ? object.records.map((e: any) => ScannedRecord.fromJSON(e))
         : [],
-      through: isSet(object.through) ? bytesFromBase64(object.through) : new Uint8Array(0),
-      hash: isSet(object.hash) ? bytesFromBase64(object.hash) : new Uint8Array(0),
+      through: isSet(object.through) ? bytesFromBase64(object.through) : noBytes,
+      hash: isSet(object.hash) ? bytesFromBase64(object.hash) : noBytes,
       reverse: isSet(object.reverse) ? globalThis.Boolean(object.reverse) : false,
       further: globalThis.Array.isArray(object?.further)
         ? object.further.map((e: any) => ScannedPartition.fromJSON(e))
@@ -9118,8 +9120,8 @@ export const ScannedPartition: MessageFns<ScannedPartition> = {
   fromPartial(object: DeepPartial<ScannedPartition>): ScannedPartition {
     const message = createBaseScannedPartition();
     message.records = object.records?.map((e) => ScannedRecord.fromPartial(e)) || [];
-    message.through = object.through ?? new Uint8Array(0);
-    message.hash = object.hash ?? new Uint8Array(0);
+    message.through = object.through ?? noBytes;
+    message.hash = object.hash ?? noBytes;
     message.reverse = object.reverse ?? false;
     message.further = object.further?.map((e) => ScannedPartition.fromPartial(e)) || [];
     return message;
@@ -9127,7 +9129,7 @@ export const ScannedPartition: MessageFns<ScannedPartition> = {
 };
 
 function createBaseScannedRecord(): ScannedRecord {
-  return { key: new Uint8Array(0), record: new Uint8Array(0), digest: new Uint8Array(0), live: false, damaged: false };
+  return { key: noBytes, record: noBytes, digest: noBytes, live: false, damaged: false };
 }
 
 export const ScannedRecord: MessageFns<ScannedRecord> = {
@@ -9217,9 +9219,9 @@ export const ScannedRecord: MessageFns<ScannedRecord> = {
 
   fromJSON(object: any): ScannedRecord {
     return {
-      key: isSet(object.key) ? bytesFromBase64(object.key) : new Uint8Array(0),
-      record: isSet(object.record) ? bytesFromBase64(object.record) : new Uint8Array(0),
-      digest: isSet(object.digest) ? bytesFromBase64(object.digest) : new Uint8Array(0),
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
+      record: isSet(object.record) ? bytesFromBase64(object.record) : noBytes,
+      digest: isSet(object.digest) ? bytesFromBase64(object.digest) : noBytes,
       live: isSet(object.live) ? globalThis.Boolean(object.live) : false,
       damaged: isSet(object.damaged) ? globalThis.Boolean(object.damaged) : false,
     };
@@ -9250,9 +9252,9 @@ export const ScannedRecord: MessageFns<ScannedRecord> = {
   },
   fromPartial(object: DeepPartial<ScannedRecord>): ScannedRecord {
     const message = createBaseScannedRecord();
-    message.key = object.key ?? new Uint8Array(0);
-    message.record = object.record ?? new Uint8Array(0);
-    message.digest = object.digest ?? new Uint8Array(0);
+    message.key = object.key ?? noBytes;
+    message.record = object.record ?? noBytes;
+    message.digest = object.digest ?? noBytes;
     message.live = object.live ?? false;
     message.damaged = object.damaged ?? false;
     return message;
