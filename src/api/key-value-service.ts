@@ -109,7 +109,7 @@ export function keyValueService(
     ),
     async executeOperation(bytes, timeoutMs, placedBy, leads) {
       const result = await carriedOperations.execute(Operation.decode(bytes), {
-        caller: { kind: 'node', placedBy, ...(leads && { leads }) },
+        caller: { kind: 'node', placedBy, leads },
         // The other node waits for `timeoutMs`, and the result must arrive before that.
         deadlineMs: env.clock.monotonicMs() + timeoutMs * 0.95,
         isRetry: false,

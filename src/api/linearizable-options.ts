@@ -101,10 +101,13 @@ export function writeChoices(
 ): WriteChoices {
   checkWriteOptions(options);
   const requestId = requestIdOf(options?.requestId, 'options.request_id');
-  const how = {
-    mark: requestId && { id: digest64(requestId), body },
+  const mark = requestId && { id: digest64(requestId), body };
+  const choose = (test: Condition | undefined, from: WriteChoices['from']): WriteChoices => ({
+    condition: test,
+    from,
+    mark,
     isRetry: isRetry || options?.retry === true,
-  };
+  });
   const context =
     causality?.$case === 'context' ? tokens.decode(causality.value, recordKey, 'context') : undefined;
   const blind = causality?.$case === 'blind' ? causality.value : BlindWrite.BLIND_WRITE_UNSPECIFIED;
@@ -116,18 +119,16 @@ export function writeChoices(
         'condition',
         'stands beside a context or a REJECT, which is a condition, too: leave one out',
       );
-    return { ...how, condition: conditionOf(condition, bucket.valueBytesMax), from: 'condition' };
+    return choose(conditionOf(condition, bucket.valueBytesMax), 'condition');
   }
   if (context !== undefined) {
     const revision = revisionOfContext(context);
-    return { ...how, condition: { kind: 'revision', revision }, from: 'context' };
+    return choose({ kind: 'revision', revision }, 'context');
   }
   const isRejected =
     blind === BlindWrite.BLIND_WRITE_REJECT ||
     (blind === BlindWrite.BLIND_WRITE_UNSPECIFIED && bucket.blindWrite === 'reject');
-  return isRejected
-    ? { ...how, condition: { kind: 'absent' }, from: 'reject' }
-    : { ...how, condition: undefined, from: undefined };
+  return isRejected ? choose({ kind: 'absent' }, 'reject') : choose(undefined, undefined);
 }
 
 function conditionOf({ test }: WireCondition, valueBytesMax: number): Condition {
@@ -168,6 +169,13 @@ export function expiresAt(expiry: Expiry, state: AgreedRecord): number | undefin
 
 /** A checksum of the request, which tells a retry from another request with the same id. */
 export function bodySum(kind: 'put' | 'delete' | 'touch', value?: Uint8Array): number {
-  const start = crc32(Uint8Array.of(kind.charCodeAt(0)));
+  const start = kindSums[kind];
   return value === undefined ? start : crc32(value, start);
 }
+
+/** Of the first letter of each kind. Records hold sums that begin with these. */
+const kindSums = {
+  put: crc32(Buffer.from('p')),
+  delete: crc32(Buffer.from('d')),
+  touch: crc32(Buffer.from('t')),
+} as const;

@@ -12,7 +12,7 @@ import type { KeyReport, KeyResult } from '../linearizable/key-operation.ts';
 import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
 import { stateAnswer } from './linearizable-reads.ts';
 import type { NamedKey } from './named-key.ts';
-import type { OperationRun } from './operation.ts';
+import { hasRequestId, type OperationRun } from './operation.ts';
 import { expiryOf } from './request-choices.ts';
 import { encodeValue } from './stored-value.ts';
 
@@ -26,7 +26,8 @@ export async function putLinearizable(
   if (showsValue(request)) run.requireRead();
   const expiry = expiryOf(request.expiry, key.bucket, node.env.clock.wallMicros());
   const encoded = encodeValue(value);
-  const body = bodySum('put', encoded);
+  // Without an id, no retry is ever compared with this request.
+  const body = hasRequestId(request) ? bodySum('put', encoded) : 0;
   const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body });
   const content = encodeContent({ kind: 'plain', value: encoded });
   let isMerged = false;
@@ -36,7 +37,10 @@ export async function putLinearizable(
     isRefused = content.length > (state.value?.length ?? 0) && node.isFull?.(key.bucket.name) === true;
     return isMerged || isRefused ? undefined : { value: content, expiresAt: expiresAt(expiry, state) };
   };
-  const result = await node.keyOperations.carryOut(run.keyOperation(key, { ...choices, change }));
+  const { condition, mark, isRetry } = choices;
+  const result = await node.keyOperations.carryOut(
+    run.keyOperation(key, { condition, change, mark, isRetry }),
+  );
   if (result.kind === 'forwarded') return run.forwarded(result);
   node.metrics.valueBytes.observe(value.data.length);
   if (isMerged && result.kind === 'unchanged') throw typeMismatch(result.state);

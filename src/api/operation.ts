@@ -84,7 +84,7 @@ export type Caller =
   /**
    * `placedBy`: the number of the map by which that node placed the key. `leads`: set if this node is to lead a linearizable key.
    */
-  | { readonly kind: 'node'; readonly placedBy: number; readonly leads?: PassedOn };
+  | { readonly kind: 'node'; readonly placedBy: number; readonly leads?: PassedOn | undefined };
 
 /** How a request came. */
 export interface Circumstances {

@@ -183,8 +183,9 @@ export class KeyCoordinator implements KeyOperations {
         continue;
       }
       const { replaces, relay } = route;
-      const call = { operation: operation.encodeForwarded(), key: nothing, damagedStore: 0, damage: 0 };
-      const led = await this.#askLeader(key, route, { ...call, replaces, relay }, deadlineMs);
+      const encoded = operation.encodeForwarded();
+      const call = { operation: encoded, key: nothing, damagedStore: 0, damage: 0, replaces, relay };
+      const led = await this.#askLeader(key, route, call, deadlineMs);
       switch (led.kind) {
         case 'led':
           return { kind: 'forwarded', result: led.result };
@@ -237,9 +238,12 @@ export class KeyCoordinator implements KeyOperations {
 
   #resultOf(served: Exclude<ServedRequest, { readonly kind: 'failed' }>, acked: number): KeyResult {
     switch (served.kind) {
-      case 'written':
+      case 'written': {
+        const { kind, revision, isReplayed } = served;
+        return { kind, revision, isReplayed, report: this.#reportOf(acked) };
+      }
       case 'unchanged':
-        return { ...served, report: this.#reportOf(acked) };
+        return { kind: served.kind, state: served.state, report: this.#reportOf(acked) };
       case 'forgotten':
         throw new OperationError({ kind: 'request-forgotten' });
       case 'id-reused':

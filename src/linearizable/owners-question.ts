@@ -53,8 +53,9 @@ export type Shown = readonly ShownState[] | undefined;
 export class OwnersQuestion {
   readonly #parts: OwnersQuestionParts;
   readonly #options: OwnersQuestionOptions;
-  readonly #answered = new Set<number>();
-  readonly #reached = new Set<number>();
+  /** Arrays, because two Sets cost more than the few owners in them. An owner may be in `#reached` twice. */
+  readonly #answered: number[] = [];
+  readonly #reached: number[] = [];
   readonly #shown: ShownState[] = [];
   #done: ((shown: Shown) => void) | undefined;
   /** The number of owners that may still answer, plus one until all have been asked. */
@@ -69,12 +70,12 @@ export class OwnersQuestion {
 
   /** Owners that have done what they were asked. */
   get answers(): number {
-    return this.#answered.size;
+    return this.#answered.length;
   }
 
   /** Whether a majority has answered, be it that they could not do what they were asked. */
   get hasReachedMajority(): boolean {
-    return isMajority(this.#options.groups, (store) => this.#reached.has(store));
+    return isMajority(this.#options.groups, (store) => this.#reached.includes(store));
   }
 
   start(): void {
@@ -108,7 +109,7 @@ export class OwnersQuestion {
   #hear(store: number, node: NodeId, answer: AskedAnswer, placedBy: number): void {
     const { onRefused, onDamaged, onOwnFailure, needs } = this.#options;
     if (answer.kind === 'done' || answer.kind === 'damaged' || answer.kind === 'busy')
-      this.#reached.add(store);
+      this.#reached.push(store);
     switch (answer.kind) {
       case 'done':
         this.#count(store, answer);
@@ -153,7 +154,7 @@ export class OwnersQuestion {
     owner: number,
     { stamp, floor, record }: Omit<Extract<AskedAnswer, { kind: 'done' }>, 'kind'>,
   ): void {
-    if (this.#answered.has(owner)) return;
+    if (this.#answered.includes(owner)) return;
     try {
       // The sender has checked the record when it was read, but it may have been damaged on its way.
       const decoded = record && decodeAgreedRecord(record, crc32);
@@ -162,9 +163,9 @@ export class OwnersQuestion {
       if (!(error instanceof MalformedError)) throw error;
       return;
     }
-    this.#answered.add(owner);
+    this.#answered.push(owner);
     const { needs, groups } = this.#options;
-    if (this.#done !== undefined && hasEnough(needs, groups, (store) => this.#answered.has(store)))
+    if (this.#done !== undefined && hasEnough(needs, groups, (store) => this.#answered.includes(store)))
       this.#end(this.#shown);
   }
 

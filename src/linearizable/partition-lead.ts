@@ -310,17 +310,20 @@ export class PartitionLead {
   }
 
   #ask(
-    question: Omit<
-      ConstructorParameters<typeof OwnersQuestion>[1],
-      'onRefused' | 'onDamaged' | 'onOwnFailure'
-    >,
+    {
+      key,
+      groups,
+      needs,
+      questionOf,
+      deadlineMs,
+    }: Omit<ConstructorParameters<typeof OwnersQuestion>[1], 'onRefused' | 'onDamaged' | 'onOwnFailure'>,
     done: (shown: Shown) => void,
     progress?: RequestProgress,
   ): void {
     const lead = this.#lead;
     const { clock, onDamaged, onWaiting } = this.#parts;
     // The others wait for every single owner, and one that is slow says nothing about the majority.
-    const needsMajority = question.needs !== 'compare' && question.needs !== 'remove';
+    const needsMajority = needs !== 'compare' && needs !== 'remove';
     if (needsMajority) this.#waiting++;
     if (needsMajority && this.#waiting === 1) {
       this.#waitingSinceMs = clock.monotonicMs();
@@ -329,13 +332,16 @@ export class PartitionLead {
     const asked = new OwnersQuestion(
       this.#parts,
       {
-        ...question,
+        key,
+        groups,
+        needs,
+        questionOf,
+        deadlineMs,
         onRefused: (round, leader) => this.#refused(round, leader),
-        onDamaged: (damage) => onDamaged(question.key, damage),
+        onDamaged: (damage) => onDamaged(key, damage),
         onOwnFailure: () => {
           // This node's own store no longer holds the newest state of the round, and requests would start from it.
-          if (question.needs === 'write' && lead !== undefined && this.#lead === lead)
-            this.#resign('own-disk');
+          if (needs === 'write' && lead !== undefined && this.#lead === lead) this.#resign('own-disk');
         },
       },
       (shown) => {

@@ -133,16 +133,15 @@ export function linearizableCalls(
     }),
     leadKey: async (call, { deadlineMs, placedBy }) => {
       const { operation, replaces, relay, key } = call;
-      const led: KeyLed = { led: true, result: nothing, leader: '', round: 0 };
       if (operation.length === 0) {
         const leader = await keyUpkeep.lead(call, replicationOf(key));
-        const value = leader === undefined ? led : notLed(leader);
+        const value = leader === undefined ? tended : notLed(leader);
         return { $case: 'keyLed', value };
       }
       const timeoutMs = deadlineMs - env.clock.monotonicMs();
       try {
         const result = await executeOperation(operation, timeoutMs, placedBy, { replaces, relay });
-        return { $case: 'keyLed', value: { ...led, result } };
+        return { $case: 'keyLed', value: { led: true, result, leader: '', round: 0 } };
       } catch (error) {
         if (!(error instanceof NotLeadingError)) throw error;
         return { $case: 'keyLed', value: notLed(error.leader) };
@@ -150,6 +149,9 @@ export function linearizableCalls(
     },
   };
 }
+
+/** The answer to a call without an operation. */
+const tended: KeyLed = { led: true, result: nothing, leader: '', round: 0 };
 
 function notLed({ node, round }: NotLeadingError['leader']): KeyLed {
   return { led: false, result: nothing, leader: node ?? '', round };

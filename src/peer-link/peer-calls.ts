@@ -340,7 +340,7 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
       bytesMax: ({ result, leader }) => result.byteLength + leader.length * 3 + 16,
       write: (frame, { led, result, leader, round }) => {
         frame.fixed(4, round);
-        frame.bytes(3, new TextEncoder().encode(leader));
+        if (leader !== '') frame.bytes(3, new TextEncoder().encode(leader));
         frame.bytes(2, result);
         frame.flag(1, led);
       },

@@ -40,7 +40,11 @@ export class Leadership {
   /** Those who have promised the round. */
   readonly groups: OwnerGroups;
   readonly options: LeadershipOptions;
-  readonly #keys = new Map<string, LedKey>();
+  /**
+   * `undefined` instead of an empty Map. A node leads thousands of partitions, and each write would leave an old Map a new table,
+   * which outlives small collections (core/renewed-map.ts).
+   */
+  #keys: Map<string, LedKey> | undefined;
   #counter = 0;
 
   constructor(round: number, groups: OwnerGroups, options: LeadershipOptions = { requestsMax }) {
@@ -61,7 +65,7 @@ export class Leadership {
 
   /** Keys that are worked on, or whose newest record may not have reached a majority. */
   get keyCount(): number {
-    return this.#keys.size;
+    return this.#keys?.size ?? 0;
   }
 
   /**
@@ -69,12 +73,12 @@ export class Leadership {
    * somebody settles them.
    */
   unsettled(): readonly string[] {
-    return [...this.#keys].flatMap(([name, { users }]) => (users === 0 ? [name] : []));
+    return [...(this.#keys ?? [])].flatMap(([name, { users }]) => (users === 0 ? [name] : []));
   }
 
   /** Whether anything is known of a key that `isWanted` names. */
   knows(isWanted: (name: string) => boolean): boolean {
-    for (const name of this.#keys.keys()) if (isWanted(name)) return true;
+    for (const name of this.#keys?.keys() ?? []) if (isWanted(name)) return true;
     return false;
   }
 
@@ -84,11 +88,12 @@ export class Leadership {
    * is sent.
    */
   use(name: string, readOwn: () => AgreedRecord | undefined): LedKey {
-    let key = this.#keys.get(name);
+    let key = this.#keys?.get(name);
     if (key === undefined) {
       const own = readOwn();
       const latest = own !== undefined && roundOf(own.stamp) === this.round ? own : undefined;
       key = { latest, agreed: latest?.stamp ?? -1, writing: undefined, waiting: none, users: 0 };
+      this.#keys ??= new Map();
       this.#keys.set(name, key);
     }
     key.users++;
@@ -97,8 +102,10 @@ export class Leadership {
 
   /** Ends work on a key. The key is remembered if its newest record may not have reached a majority. */
   release(name: string): void {
-    const key = this.#keys.get(name);
+    const key = this.#keys?.get(name);
     if (key === undefined || --key.users > 0) return;
-    if (key.latest === undefined || key.agreed >= key.latest.stamp) this.#keys.delete(name);
+    if (key.latest !== undefined && key.agreed < key.latest.stamp) return;
+    if (this.keyCount === 1) this.#keys = undefined;
+    else this.#keys?.delete(name);
   }
 }

@@ -12,7 +12,8 @@ export const agreedWriter: Actor = { replica: replicaId(1), epoch: 1 };
 
 /** `undefined` for a key that was never written. */
 export function dotOfRevision(revision: number): Dot | undefined {
-  return revision === 0 ? undefined : { ...agreedWriter, counter: revision };
+  const { replica, epoch } = agreedWriter;
+  return revision === 0 ? undefined : { replica, epoch, counter: revision };
 }
 
 export function clockOfRevision(revision: number): VectorClock {
