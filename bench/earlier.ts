@@ -1,6 +1,7 @@
 /** `bench earlier`: what gets and puts cost in this checkout, beside an earlier commit. The two are measured in turn. */
 
 import { join } from 'node:path';
+import { runCommand } from '../tools/command.ts';
 import { checkoutOfRelease } from '../tools/releases.ts';
 import type { Cluster } from './cluster.ts';
 import { startKindred } from './cluster-kindred.ts';
@@ -36,9 +37,9 @@ const loads: Readonly<Record<string, LoadSpec>> = {
 };
 const cpuTimesMax = 1.05;
 
-/** The exit code: 1 when an operation of this checkout failed, or costs over 5 % more CPU. Throws if a commit is not in the history. */
+/** The exit code: 0 if nothing failed and every load is known to cost at most 5 % more CPU. Throws for a commit that is unknown. */
 export async function runEarlier(session: Session, options: EarlierOptions): Promise<number> {
-  const { commits } = options;
+  const commits = await Promise.all(options.commits.map(hashOf));
   const checkouts = await Promise.all(commits.map(checkoutOfRelease));
   const clusters = [await session.kindred()];
   for (const [index, checkout] of checkouts.entries()) {
@@ -52,7 +53,8 @@ export async function runEarlier(session: Session, options: EarlierOptions): Pro
   for (const [name, spec] of Object.entries(loads)) {
     tell(name);
     const [own = [], ...others] = await inTurn(clusters, spec, options);
-    for (const round of own) failures += round.failures;
+    // Failures of an earlier commit count, too, because they make it look more expensive.
+    for (const round of [own, ...others].flat()) failures += round.failures;
     for (const [index, commit] of commits.entries())
       rows.push({ name, commit: commit.slice(0, 8), ...pairRatios(own, others[index] ?? []) });
   }
@@ -63,9 +65,9 @@ export async function runEarlier(session: Session, options: EarlierOptions): Pro
       rows.map(({ name, commit, cpu, rate }) => [name, commit, cpu.toFixed(2), rate.toFixed(2)]),
     ),
   );
-  if (failures > 0) say(`${failures} operations of this checkout FAILED`);
+  if (failures > 0) say(`${failures} operations FAILED, so the figures mean little`);
   await session.keepResults('earlier', { options, rows, failures });
-  return failures > 0 || rows.some(({ cpu }) => cpu > cpuTimesMax) ? 1 : 0;
+  return failures > 0 || !rows.every(({ cpu }) => cpu <= cpuTimesMax) ? 1 : 0;
 }
 
 /** Ratios are taken pair by pair, because the speed of a machine drifts. `cpu` is NaN where the system does not tell it. */
@@ -73,6 +75,19 @@ export function pairRatios(own: readonly Cost[], earlier: readonly Cost[]): Pair
   const ratio = (figure: keyof Cost): number =>
     median(own.map((round, at) => (round[figure] ?? Number.NaN) / (earlier[at]?.[figure] ?? Number.NaN)));
   return { cpu: ratio('cpuMicros'), rate: ratio('perSecond') };
+}
+
+/** Checkouts are kept under their names, and a name such as `HEAD~1` changes its meaning. */
+async function hashOf(name: string): Promise<string> {
+  const { exitCode, output } = await runCommand('git', [
+    'rev-parse',
+    '--verify',
+    '--quiet',
+    `${name}^{commit}`,
+  ]);
+  if (exitCode !== 0)
+    throw new Error(`${name} is no commit of this checkout; a shallow one needs git fetch --unshallow`);
+  return output.trim();
 }
 
 /** The rounds of each cluster. */

@@ -17,78 +17,69 @@ import {
   unaryGet,
   unaryPut,
 } from './latency.ts';
-import { type LoadFigures, load } from './load.ts';
+import { type LoadFigures, type LoadSpec, load } from './load.ts';
 import { loadMedian } from './median.ts';
-import { type Session, type SystemName, say, tell } from './session.ts';
+import { type Session, say, tell } from './session.ts';
 
 /** The p99 of busy nodes, in units of that of quiet ones. */
 const busyTimesMax = 3;
 
-interface Clusters {
-  readonly kindred: Cluster;
-  readonly etcd: Cluster;
-}
-
-/** One operation at one rate. */
-interface SteadyRows {
-  readonly quiet: LoadRowResult;
+/** One operation at one rate, on quiet nodes. */
+interface QuietRows {
+  readonly spec: LoadSpec;
+  readonly kindred: LoadRowResult;
   readonly etcd: LoadRowResult;
-  readonly busy: LoadRowResult;
 }
 
 /** The exit code: 1 when an operation failed. Throws if etcd is not installed. */
 export async function runSteady(session: Session, options: InterleavedOptions): Promise<number> {
   const etcd = await session.cluster('etcd');
   if (etcd === undefined) throw new Error('this compares with etcd: install it (Debian: etcd-server)');
-  const clusters = { kindred: await session.kindred(), etcd };
+  const kindred = await session.kindred();
   const directory = join(session.directory, 'kindred');
-  const putsPerSecond = await peakOf(clusters.kindred, unaryPut, options);
-  const compactionsBefore = await compactions(directory);
-  const measured = [
-    await measure(clusters, [unaryPut, etcdPut], { ...options, putsPerSecond }),
-    await measure(clusters, [unaryGet, etcdGet], { ...options, putsPerSecond }),
+  const putsPerSecond = await peakOf(kindred, unaryPut, options);
+  // All of these come first, because a compaction that a busy node begins would go on during them.
+  const quiet = [
+    await measureQuiet([kindred, unaryPut], [etcd, etcdPut], options),
+    await measureQuiet([kindred, unaryGet], [etcd, etcdGet], options),
   ];
-  const rows = measured.flatMap(({ quiet, etcd: other, busy }) => [quiet, other, busy]);
-  const code = await conclude(session, 'steady', 'at half of the lower peak', { options, rows });
-  say(`\n${(await compactions(directory)) - compactionsBefore} compactions in all`);
-  for (const { quiet, etcd: other, busy } of measured) {
-    const times = (one: LoadRowResult, of: LoadRowResult): string =>
-      (one.median.p99Ms / of.median.p99Ms).toFixed(2);
-    say(
-      `p99 of ${quiet.name}: ${times(quiet, other)} x etcd's (goal: at most 1 x); ` +
-        `busy ${times(busy, quiet)} x quiet (goal: at most ${busyTimesMax} x), ${busy.median.failures} refused`,
+  // One long window, because the median of short ones would leave out those with a compaction.
+  const busyTimes = { ...options, windowMs: options.rounds * options.windowMs, putsPerSecond };
+  const rows: LoadRowResult[] = [];
+  const verdicts: string[] = [];
+  for (const { spec, kindred: own, etcd: other } of quiet) {
+    tell(`${own.name}, busy`);
+    const before = await compactions(directory);
+    const median = loadMedian([await loadBusyNodes(kindred, spec, busyTimes)]);
+    const made = (await compactions(directory)) - before;
+    rows.push(own, other, { system: 'kindred', name: `${own.name}, busy`, median });
+    verdicts.push(
+      `p99 of ${own.name}: ${(own.median.p99Ms / other.median.p99Ms).toFixed(2)} x etcd's (goal: at most 1 x); ` +
+        `during ${made} compactions ${(median.p99Ms / own.median.p99Ms).toFixed(2)} x as long (goal: at most ${busyTimesMax} x)`,
     );
   }
+  const code = await conclude(session, 'steady', 'at half of the lower peak', { options, rows });
+  say(`\n${verdicts.join('\n')}`);
   return code;
 }
 
-/** `putsPerSecond`: Kindred's peak of puts. */
-async function measure(
-  { kindred, etcd }: Clusters,
-  [own, other]: readonly [Series, Series],
-  options: InterleavedOptions & { readonly putsPerSecond: number },
-): Promise<SteadyRows> {
+async function measureQuiet(
+  [kindred, own]: readonly [Cluster, Series],
+  [etcd, other]: readonly [Cluster, Series],
+  options: InterleavedOptions,
+): Promise<QuietRows> {
   const peak = Math.min(await peakOf(kindred, own, options), await peakOf(etcd, other, options));
-  const [ownSpec, otherSpec] = [specAtRate(own, peak * busyShare), specAtRate(other, peak * busyShare)];
-  const rounds: Record<keyof SteadyRows, LoadFigures[]> = { quiet: [], etcd: [], busy: [] };
+  const spec = specAtRate(own, peak * busyShare);
+  const ofKindred: LoadFigures[] = [];
+  const ofEtcd: LoadFigures[] = [];
   for (let round = 1; round <= options.rounds; round++) {
     tell(`round ${round} of ${options.rounds}: ${own.name}`);
-    rounds.etcd.push(await load(etcd, otherSpec, options));
-    rounds.quiet.push(await load(kindred, ownSpec, options));
+    ofEtcd.push(await load(etcd, specAtRate(other, peak * busyShare), options));
+    ofKindred.push(await load(kindred, spec, options));
   }
-  // These come last, because a compaction that they begin would go on during the others.
-  for (let round = 1; round <= options.rounds; round++) {
-    tell(`round ${round} of ${options.rounds}: ${own.name}, busy`);
-    rounds.busy.push(await loadBusyNodes(kindred, ownSpec, options));
-  }
-  const row = (system: SystemName, name: string, figures: readonly LoadFigures[]): LoadRowResult => ({
-    system,
-    name,
-    median: loadMedian(figures),
-  });
   return {
-    quiet: row('kindred', own.name, rounds.quiet),
-    etcd: row('etcd', other.name, rounds.etcd),
-    busy: row('kindred', `${own.name}, busy`, rounds.busy),
+    spec,
+    kindred: { system: own.system, name: own.name, median: loadMedian(ofKindred) },
+    etcd: { system: other.system, name: other.name, median: loadMedian(ofEtcd) },
   };
 }

@@ -173,7 +173,7 @@ export function bodySum(kind: 'put' | 'delete' | 'touch', value?: Uint8Array): n
   return value === undefined ? start : crc32(value, start);
 }
 
-/** Of the first letter of each kind. Records hold sums that begin with these. */
+/** The CRC of each kind's first letter. Stored sums are seeded with these, so they must not change. */
 const kindSums = {
   put: crc32(Buffer.from('p')),
   delete: crc32(Buffer.from('d')),

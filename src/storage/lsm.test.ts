@@ -10,7 +10,8 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, expect, test } from 'vitest';
+import { ClassicLevel } from 'classic-level';
+import { afterEach, expect, test, vi } from 'vitest';
 import { openLsmEngine } from './lsm.ts';
 
 const folders: string[] = [];
@@ -115,28 +116,30 @@ test('a loss of power may leave a hole in what was never synced, and the store f
   await whole.close();
 });
 
-test('a write does not wait for all ranges that are being removed', async () => {
+test('ranges are removed two at a time, so that threads are left for writes', async () => {
   const path = mkdtempSync(join(tmpdir(), 'kindred-lsm-'));
   folders.push(path);
   const engine = await openLsmEngine({ path, integrityCheck: 'quick' });
-  const put = (...key: number[]) =>
-    ({ kind: 'put', key: Uint8Array.from(key), value: Uint8Array.of(1) }) as const;
-  const ranges = Array.from({ length: 200 }, (_, range) => range);
-  await engine.write(
-    ranges.flatMap((range) => ranges.map((name) => put(range, name))),
-    { sync: false },
-  );
-  let removed = 0;
-  const removals = ranges.map(async (range) => {
-    await engine.removeRange?.({ from: Uint8Array.of(range), to: Uint8Array.of(range + 1) });
-    removed++;
+  const put = (name: number) => ({ kind: 'put', key: Uint8Array.of(name), value: Uint8Array.of(1) }) as const;
+  const names = Array.from({ length: 16 }, (_, name) => name);
+  await engine.write([...names.map(put), put(names.length)], { sync: false });
+  const { clear } = ClassicLevel.prototype;
+  let running = 0;
+  let most = 0;
+  using _spy = vi.spyOn(ClassicLevel.prototype, 'clear').mockImplementation(async function (
+    this: ClassicLevel,
+    range,
+  ) {
+    most = Math.max(most, ++running);
+    await clear.call(this, range);
+    running--;
   });
-  await engine.write([put(ranges.length)], { sync: false });
-  expect(removed).toBeLessThan(ranges.length * 0.9);
-  await Promise.all(removals);
-  const left: number[][] = [];
-  for await (const [key] of engine.entries({ from: Uint8Array.of(0), to: Uint8Array.of(255) }))
-    left.push([...key]);
-  expect(left).toEqual([[ranges.length]]);
+  await Promise.all(
+    names.map((name) => engine.removeRange?.({ from: Uint8Array.of(name), to: Uint8Array.of(name + 1) })),
+  );
+  expect(most).toBe(2);
+  expect([...names, names.length].filter((name) => engine.get(Uint8Array.of(name)) !== undefined)).toEqual([
+    names.length,
+  ]);
   await engine.close();
 });

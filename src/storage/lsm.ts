@@ -45,7 +45,7 @@ const entriesPerSeek = 16;
 const pageBytes = 64 * 1024;
 const noValue = new Uint8Array(0);
 
-/** Ranges that are removed at the same time. Each takes one of libuv's four threads, and writes of clients need these, too. */
+/** Ranges that are removed at the same time. Each takes one of libuv's threads (four by default), which writes need, too. */
 const removalsMax = 2;
 
 /** LevelDB forgets to begin a new log if the compaction has to wait behind two writes. Then it must be asked again. */

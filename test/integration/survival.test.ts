@@ -7,6 +7,8 @@ import { longestGapMs } from '../support/availability-probe.ts';
 import { hints } from '../survival/absence.ts';
 import { atLeast, atMost, type Campaign, figureTable, shown } from '../survival/campaign.ts';
 import { crash } from '../survival/crash.ts';
+import { histories } from '../survival/histories.ts';
+import { lock } from '../survival/lock.ts';
 import { MetricSamples } from '../survival/metric-samples.ts';
 import { oneKey } from '../survival/one-key.ts';
 import { partition } from '../survival/partition.ts';
@@ -20,6 +22,8 @@ const small: readonly (readonly [Campaign, { readonly seconds: number; readonly 
   [partition, { seconds: 0, keys: 100 }],
   [oneKey, { seconds: 0, keys: 1_000 }],
   [upgrade, { seconds: 0, keys: 0 }],
+  [histories, { seconds: 1, keys: 3 }],
+  [lock, { seconds: 1, keys: 1 }],
 ];
 
 test.each(small.map(([campaign, size]) => [campaign.name, campaign, size] as const))(

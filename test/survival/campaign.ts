@@ -18,8 +18,9 @@ export interface CampaignOptions {
   /** How many keys, where it is about keys. */
   readonly keys: number;
   readonly rounds: number;
-  /** How many increments, by how many client processes, where it is about counting. */
+  /** How many increments, where it is about counting. */
   readonly increments?: number;
+  /** How many clients, where that can be chosen. */
   readonly clients?: number;
   readonly seed: number;
   /** Hears a line at a time what is going on. */

@@ -1,9 +1,10 @@
-/** A node with many linearizable keys loses its disk while clients write. How long do the others have to decide without it? */
+/** A node with many linearizable keys loses its disk while clients write. How soon does it vote again? */
 
 import { startDriver } from '../../bench/driver.ts';
 import { fill, plainLoad } from '../../bench/load.ts';
 import { epochMs } from '../../bench/measurement.ts';
 import { keyName } from '../../bench/request-template.ts';
+import { storedReplicas } from '../chaos/stored-replicas.ts';
 import type { RealNode } from '../support/real-cluster.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { atLeast, atMost, type Campaign } from './campaign.ts';
@@ -12,6 +13,7 @@ import { waitFor } from './survival-cluster.ts';
 
 const votesWithinSeconds = 60;
 const operationsPerSecond = 500;
+const answeredShareMin = 0.9;
 const sampledKeys = 500;
 const readWithinMs = 60_000;
 const { valueBytes } = plainLoad;
@@ -40,22 +42,47 @@ export const emptiedDisk: Campaign = {
       arrivals: { kind: 'open', perSecond: operationsPerSecond, whenFull: 'shed' },
     });
     const fromMs = epochMs();
-    const [tookMs, { operations }] = await Promise.all([
-      emptyDisk(cluster, 0),
+    const voting = emptyDisk(cluster, 0).then(async (ms) => ({
+      ms,
+      lacking: await countLacking(victim, keys),
+    }));
+    const [{ ms, lacking }, { operations }] = await Promise.all([
+      voting,
       driver.run({ fromMs, untilMs: fromMs + seconds * 1000 }),
     ]);
-    // Keys that these two own now have a majority only if the new store votes.
+    // Keys that the victim shares with the killed node have a majority only if the new store votes.
     const [killed, reader] = others as [RealNode, RealNode];
     say(`${victim.id} votes; ${killed.id} is killed`);
     await killed.kill('SIGKILL');
     const gone = await countGone(reader, keys);
     return [
-      atLeast('operations that were answered meanwhile', operations, 1, ''),
-      atMost('time until the new store votes', tookMs / 1000, votesWithinSeconds, 's'),
+      atLeast(
+        'operations that were answered',
+        operations,
+        answeredShareMin * operationsPerSecond * seconds,
+        '',
+      ),
+      atMost('time until the new store votes', ms / 1000, votesWithinSeconds, 's'),
+      atMost('sampled keys that it owns and lacks then', lacking, 0, '', 0),
       atMost('sampled keys that are gone after another node was killed', gone, 0, '', 0),
     ];
   },
 };
+
+function sampleOf(keys: number): readonly string[] {
+  const step = Math.ceil(keys / sampledKeys);
+  return Array.from({ length: Math.floor(keys / step) }, (_, index) => keyName(valueBytes, index * step));
+}
+
+/** Looking repairs nothing. */
+async function countLacking(owner: RealNode, keys: number): Promise<number> {
+  let lacking = 0;
+  for (const key of sampleOf(keys)) {
+    const replicas = await storedReplicas(owner, { bucket, key });
+    if (replicas.some(({ node, record }) => node === owner.id && record === undefined)) lacking++;
+  }
+  return lacking;
+}
 
 function endpointOf({ host, ports }: RealNode): string {
   return `${host}:${ports.client}`;
@@ -64,9 +91,9 @@ function endpointOf({ host, ports }: RealNode): string {
 /** Throws if a key of the sample cannot be read. */
 async function countGone({ keyValue }: RealNode, keys: number): Promise<number> {
   let gone = 0;
-  for (let number = 0; number < keys; number += Math.ceil(keys / sampledKeys)) {
-    const key = { bucket, key: Buffer.from(keyName(valueBytes, number)) };
-    await waitFor(`key ${number} is read`, readWithinMs, async () => {
+  for (const name of sampleOf(keys)) {
+    const key = { bucket, key: Buffer.from(name) };
+    await waitFor(`${name} is read`, readWithinMs, async () => {
       const { versions } = await keyValue.get({ key });
       if (versions.length === 0) gone++;
       return true;

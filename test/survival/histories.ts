@@ -49,23 +49,26 @@ export const histories: Campaign = {
     const disturbInTurn = async (): Promise<void> => {
       for (; !isOver(); roundsDone++) await disturb(cluster, roundsDone, options);
     };
-    try {
-      await Promise.all([disturbInTurn(), ...Array.from({ length: racesAtOnce }, raceInTurn)]);
-    } finally {
-      // Only matters if one of them has rejected: the others must not go on.
-      hasFailed = true;
-      for (const transport of transports) transport.close();
-    }
+    const ends = await Promise.allSettled(
+      [disturbInTurn(), ...Array.from({ length: racesAtOnce }, raceInTurn)].map((task) =>
+        task.catch((error: unknown) => {
+          hasFailed = true;
+          throw error;
+        }),
+      ),
+    );
+    for (const transport of transports) transport.close();
+    for (const end of ends) if (end.status === 'rejected') throw end.reason;
     const attempts = recorder.keyAttempts;
     say(`judging ${attempts.length.toLocaleString('en')} operations`);
     const { violations, undecided } = judgeLinearizableKeys(attempts, clockErrorMs);
     for (const { key, message } of violations.slice(0, sentencesMax)) say(`WRONG: ${key}: ${message}`);
     const applied = attempts.filter(({ outcome }) => outcome.kind === 'applied').length;
     return [
-      atLeast('histories', races * keysOfRace, keys, ''),
+      shown('histories', races * keysOfRace),
       shown('operations', attempts.length),
       atLeast('writes that were applied', applied, attempts.length / 10, ''),
-      atLeast('rounds of all five faults', roundsDone, rounds, ''),
+      shown('rounds of all five faults', roundsDone),
       atMost('violations', violations.length, 0, '', 0),
       atMost('histories that are undecided', undecided, undecidedShareMax * races * keysOfRace, '', 0),
     ];

@@ -92,12 +92,13 @@ export async function emptyDisk(cluster: SurvivalCluster, number: number): Promi
 /** Gives a node another weight, so that keys get other owners. Resolves when the change has ended. */
 export async function changeWeight(node: RealNode, weight: number): Promise<void> {
   const service = serviceOf(node);
-  const { plan } = await service.planChange({ weights: { [node.id]: weight } });
+  const inTime = { signal: AbortSignal.timeout(upWithinMs) };
+  const { plan } = await service.planChange({ weights: { [node.id]: weight } }, inTime);
   if (plan === undefined) throw new Error('assertion failed: a plan was answered');
-  await service.applyChange({ planId: plan.id });
+  await service.applyChange({ planId: plan.id }, inTime);
   await waitFor(`${node.id} has the weight ${weight}`, mapWithinMs, async () => {
     const { mapNumber, change } = await statusOf(node);
-    return mapNumber > plan.mapNumber && change?.state !== ClusterChange_State.STATE_RUNNING;
+    return mapNumber > plan.mapNumber && change?.state === ClusterChange_State.STATE_DONE;
   });
 }
 

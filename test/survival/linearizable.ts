@@ -13,7 +13,7 @@ import { waitFor } from './survival-cluster.ts';
 
 const answerWithinMs = 1_000;
 const withoutWriteSeconds = 2;
-/** For one request. It is sent again through the next node, with the same id. */
+/** A request that fails is sent again through the next node, with the same id. After so many attempts its outcome is unknown. */
 const attemptsMax = 10;
 
 export const linearizable: Campaign = {

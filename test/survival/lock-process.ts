@@ -6,6 +6,7 @@ import { Client, KindredError } from '../../clients/typescript/src/index.ts';
 /** The parent answers each of them. */
 export type LockMessage =
   | { readonly kind: 'ready' }
+  | { readonly kind: 'failed'; readonly why: string }
   /** `write`: to what the lock protects. It is sent without a look at the lock, as by a holder that stood still just after its look. */
   | { readonly kind: 'taken' | 'write'; readonly token: number };
 
@@ -21,6 +22,7 @@ for (;;) {
   } catch (error) {
     // On a busy machine an answer may take longer than the lock lives. Then this client tries again.
     if (!(error instanceof KindredError)) throw error;
+    await tell({ kind: 'failed', why: error.message });
   }
 }
 

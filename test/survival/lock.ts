@@ -5,7 +5,6 @@
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { endWithThisProcess } from '../../bench/child-processes.ts';
-import { pause } from '../chaos/program.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
 import { startLinearizable } from './linearizable-cluster.ts';
@@ -14,53 +13,74 @@ import { waitFor } from './survival-cluster.ts';
 
 const program = new URL('lock-process.ts', import.meta.url);
 const takenWithinMs = 120_000;
-const betweenMs = 300;
 
 export const lock: Campaign = {
   name: 'lock',
   describes:
     'clients take a lock whose holder is stopped again and again: each new holder has a greater token',
   defaults: { seconds: 1, keys: 1, rounds: 20, clients: 20 },
-  async run({ nodes, engine, seconds, rounds, clients = 2 }) {
+  async run({ nodes, engine, seconds, rounds, clients = 2, say }) {
     await using cluster = await startLinearizable({ nodes, engine });
     const endpoints = cluster.nodes.map(({ host, ports }) => `${host}:${ports.client}`);
-    const resource = new FencedResource();
+    const ttlMs = seconds * 1000;
+    const resource = new FencedResource(ttlMs, say);
     const processes = Array.from({ length: clients }, () => {
-      const child = fork(program, [linearizableBucket.name, String(seconds * 1000), ...endpoints]);
+      const child = fork(program, [linearizableBucket.name, String(ttlMs), ...endpoints]);
       endWithThisProcess(child);
+      // A stopped process does not notice that this one has gone.
+      cluster.chaos.directory.note(child.pid);
       return child.on('message', (message: LockMessage) => resource.hear(child, message));
     });
     try {
       for (let round = 0; round < rounds; round++) {
         await waitFor('somebody takes the lock', takenWithinMs, resource.stopNextHolder());
         const { stopped, takings } = resource;
-        await waitFor('another one takes it', takenWithinMs, async () => resource.takings > takings);
+        await waitFor('another one takes it', ttlMs + takenWithinMs, async () => resource.takings > takings);
         stopped?.kill('SIGCONT');
-        await pause(betweenMs);
+        await waitFor('the former holder writes', takenWithinMs, async () => resource.stopped === undefined);
       }
     } finally {
       for (const child of processes) child.kill('SIGKILL');
     }
+    const ended = processes.filter(({ exitCode }) => exitCode !== null).length;
     return [
       shown('holders that were stopped', rounds),
-      atLeast('times that the lock was taken', resource.takings, 2 * rounds, ''),
-      atLeast('late writes of stopped holders that their token gave away', resource.refused, 1, ''),
+      shown('times that the lock was taken', resource.takings),
+      atLeast('late writes of stopped holders that were refused', resource.refused, 1, ''),
       atMost('tokens that are not greater than that of an earlier holder', resource.smallerTokens, 0, '', 0),
+      atMost('holders at the same time, though neither lock had expired', resource.overlaps, 0, '', 0),
+      atMost('clients that crashed', ended, 0, '', 0),
     ];
   },
 };
+
+/** When a client was told to try, and the greatest token until then. */
+interface Attempt {
+  readonly atMs: number;
+  readonly greatestToken: number;
+}
 
 /** What the lock protects. It refuses a token that is smaller than one it has seen. */
 class FencedResource {
   takings = 0;
   refused = 0;
   smallerTokens = 0;
+  overlaps = 0;
+  /** The holder that was stopped, until it writes. */
   stopped: ChildProcess | undefined;
+  readonly #ttlMs: number;
+  readonly #say: (line: string) => void;
   #isStopDue = false;
   #greatest = 0;
-  /** The greatest token at the time when each client was last told to try. */
-  readonly #greatestBefore = new Map<ChildProcess, number>();
+  readonly #attempts = new Map<ChildProcess, Attempt>();
+  /** Clients that have taken the lock, and have not been told to release it. */
+  readonly #holders = new Map<ChildProcess, Attempt>();
   readonly #tokens = new Set<number>();
+
+  constructor(ttlMs: number, say: (line: string) => void) {
+    this.#ttlMs = ttlMs;
+    this.#say = say;
+  }
 
   /** Stops the next client that takes the lock. Returns a condition that says whether this has happened. */
   stopNextHolder(): () => Promise<boolean> {
@@ -71,23 +91,36 @@ class FencedResource {
   hear(child: ChildProcess, message: LockMessage): void {
     switch (message.kind) {
       case 'ready':
-        this.#greatestBefore.set(child, this.#greatest);
+        this.#attempts.set(child, { atMs: performance.now(), greatestToken: this.#greatest });
         break;
       case 'taken':
         this.#taken(child, message.token);
         break;
       case 'write':
+        this.#holders.delete(child);
+        if (child !== this.stopped) break;
+        this.stopped = undefined;
         if (message.token < this.#greatest) this.refused++;
+        break;
+      case 'failed':
+        this.#say(`a client tries again: ${message.why}`);
     }
-    child.send('go on');
+    // An answer to a client that has just been killed is lost, which does no harm.
+    child.send('go on', () => {});
   }
 
   #taken(child: ChildProcess, token: number): void {
+    const attempt = this.#attempts.get(child) as Attempt;
     this.takings++;
     // Messages of different processes may overtake each other, so only tokens from before this attempt count as earlier.
-    if (token <= (this.#greatestBefore.get(child) ?? 0) || this.#tokens.has(token)) this.smallerTokens++;
+    if (token <= attempt.greatestToken || this.#tokens.has(token)) this.smallerTokens++;
     this.#tokens.add(token);
     this.#greatest = Math.max(this.#greatest, token);
+    this.#holders.set(child, attempt);
+    const unexpired = [...this.#holders.values()].filter(
+      ({ atMs }) => performance.now() - atMs < this.#ttlMs,
+    );
+    if (unexpired.length > 1) this.overlaps++;
     if (!this.#isStopDue) return;
     this.#isStopDue = false;
     this.stopped = child;

@@ -40,10 +40,7 @@ export class Leadership {
   /** Those who have promised the round. */
   readonly groups: OwnerGroups;
   readonly options: LeadershipOptions;
-  /**
-   * `undefined` instead of an empty Map. A node leads thousands of partitions, and each write would leave an old Map a new table,
-   * which outlives small collections (core/renewed-map.ts).
-   */
+  /** Dropped when empty, because the discarded tables of a long-lived Map survive small collections (core/renewed-map.ts). */
   #keys: Map<string, LedKey> | undefined;
   #counter = 0;
 
