@@ -23,7 +23,7 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
 /** Calls `then` after this time, but after 24.8 days at the latest. Undefined: never, because the time is infinite. */
 export function startTimer(then: () => void, milliseconds: number): NodeJS.Timeout | undefined {
   if (milliseconds === Number.POSITIVE_INFINITY) return undefined;
-  return setTimeout(then, Math.min(milliseconds, TIMER_MS_MAX));
+  return setTimeout(then, Math.max(0, Math.min(milliseconds, TIMER_MS_MAX)));
 }
 
 /** Resolves when `promise` does, when `signal` is aborted or when the time is over, whichever is first. */
