@@ -34,9 +34,8 @@ export const lock: Campaign = {
     try {
       for (let round = 0; round < rounds; round++) {
         await waitFor('somebody takes the lock', takenWithinMs, resource.stopNextHolder());
-        const { stopped, takings } = resource;
-        await waitFor('another one takes it', ttlMs + takenWithinMs, async () => resource.takings > takings);
-        stopped?.kill('SIGCONT');
+        await waitFor('another one takes it', ttlMs + takenWithinMs, async () => resource.isStoppedOutbid);
+        resource.stopped?.kill('SIGCONT');
         await waitFor('the former holder writes', takenWithinMs, async () => resource.stopped === undefined);
       }
     } finally {
@@ -72,6 +71,7 @@ class FencedResource {
   readonly #say: (line: string) => void;
   #isStopDue = false;
   #greatest = 0;
+  #stoppedToken = 0;
   readonly #attempts = new Map<ChildProcess, Attempt>();
   /** Clients that have taken the lock, and have not been told to release it. */
   readonly #holders = new Map<ChildProcess, Attempt>();
@@ -80,6 +80,11 @@ class FencedResource {
   constructor(ttlMs: number, say: (line: string) => void) {
     this.#ttlMs = ttlMs;
     this.#say = say;
+  }
+
+  /** Whether another client has got a greater token than the one that was stopped last. */
+  get isStoppedOutbid(): boolean {
+    return this.#greatest > this.#stoppedToken;
   }
 
   /** Stops the next client that takes the lock. Returns a condition that says whether this has happened. */
@@ -124,6 +129,7 @@ class FencedResource {
     if (!this.#isStopDue) return;
     this.#isStopDue = false;
     this.stopped = child;
+    this.#stoppedToken = token;
     child.kill('SIGSTOP');
   }
 }
