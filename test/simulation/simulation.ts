@@ -376,10 +376,10 @@ class Simulation {
 
   #makeHistory(): RunHistory {
     const keys: KeyHistory[] = [];
-    // Nodes with linearizable buckets know data types, too.
-    const mayBeCounter = this.#plan.clients.some(({ profile }) =>
-      ['updater', 'linearizer'].includes(profile),
-    );
+    // The storage formats of linearizable buckets and of groups, which scanners write, include that of data types.
+    const { clients, scanners = 0 } = this.#plan;
+    const mayBeCounter =
+      scanners > 0 || clients.some(({ profile }) => ['updater', 'linearizer'].includes(profile));
     const attempts = new Map(
       this.#recorder.keys().map((each) => [`${each.bucket}/${each.key}`, each.attempts]),
     );
