@@ -27,6 +27,8 @@ import { bucketNameOf } from '../core/layout/record-key.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import { decideLayout, type LayoutDecision, ownershipOf } from '../core/layout/written-layout.ts';
 
+type Homes = readonly NodeId[];
+
 /** The owners of every partition, for buckets of one class (core/layout/owner-class.ts). */
 interface Owners {
   readonly present: Placement;
@@ -34,6 +36,11 @@ interface Owners {
   readonly other: Placement | undefined;
   /** For each partition, created when it is first needed. */
   readonly byPartition: (PartitionOwners | undefined)[];
+  /**
+   * The same objects, by the homes in the present and in the other arrangement. A small cluster has few different ones, and they
+   * stay in the processor's cache.
+   */
+  readonly byHomes: Map<Homes, Map<Homes | undefined, PartitionOwners>>;
 }
 
 export class ClusterLayout implements Layout {
@@ -155,12 +162,14 @@ export class ClusterLayout implements Layout {
 
   /** Who counts for a partition, and for what. Returns the same object every time under one map. */
   readonly ownersOf = (replication: number, partition: PartitionId): PartitionOwners => {
-    const { present, other, byPartition } = this.#ownersFor(replication);
-    let owners = byPartition[partition];
-    if (owners === undefined) {
-      owners = partitionOwners(present.homes(partition), this.step, other?.homes(partition));
-      byPartition[partition] = owners;
-    }
+    const { present, other, byPartition, byHomes } = this.#ownersFor(replication);
+    const known = byPartition[partition];
+    if (known !== undefined) return known;
+    const [now, then] = [present.homes(partition), other?.homes(partition)];
+    const byOther = byHomes.get(now) ?? new Map<Homes | undefined, PartitionOwners>();
+    const owners = byOther.get(then) ?? partitionOwners(now, this.step, then);
+    byHomes.set(now, byOther.set(then, owners));
+    byPartition[partition] = owners;
     return owners;
   };
 
@@ -331,7 +340,12 @@ export class ClusterLayout implements Layout {
       // Perhaps no bucket has the usual number of copies, and the other arrangement may have fewer members.
       const otherCopies = change && Math.min(copies.other, change.other.members.length);
       const other = change && this.#placementOf(change.other.members, otherCopies ?? 0);
-      owners = { present: this.#placementOf(present.members, copies.present), other, byPartition: [] };
+      owners = {
+        present: this.#placementOf(present.members, copies.present),
+        other,
+        byPartition: new Array(this.partitions).fill(undefined),
+        byHomes: new Map(),
+      };
       this.#owners.set(replication, owners);
     }
     return owners;

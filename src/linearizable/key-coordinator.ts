@@ -66,6 +66,8 @@ type Led<Result> =
   /** The node may have done what it was asked. */
   | { readonly kind: 'lost' };
 
+type LedHere = Extract<Led<KeyResult>, { readonly kind: 'led' | 'not-leading' }>;
+
 export class KeyCoordinator implements KeyOperations {
   readonly #deps: KeyCoordinatorDependencies;
   readonly #routes: LeaderRoutes;
@@ -86,14 +88,16 @@ export class KeyCoordinator implements KeyOperations {
     });
   }
 
-  async carryOut(operation: KeyOperation): Promise<KeyResult> {
+  carryOut(operation: KeyOperation): Promise<KeyResult> {
     const { passedOn, request } = operation;
     if (passedOn !== undefined && !passedOn.relay) {
       const key = this.keyOf(operation.recordKey, operation.bucket.replication);
-      const led = await this.#leadHere(operation, key, passedOn.replaces);
-      if (led.kind === 'led') return led.result;
-      throw new NotLeadingError(led.leader);
+      return this.#leadHere(operation, key, passedOn.replaces).then(resultOfLeader);
     }
+    return request.change === undefined ? this.#carryOutRead(operation) : this.#findLeader(operation);
+  }
+
+  async #carryOutRead(operation: KeyOperation): Promise<KeyResult> {
     if (operation.isRepaired === true) {
       const { recordKey, bucket, deadlineMs } = operation;
       await this.tend(
@@ -104,7 +108,7 @@ export class KeyCoordinator implements KeyOperations {
         deadlineMs,
       );
     }
-    if (request.change === undefined && operation.isLeaderNeeded !== true) {
+    if (operation.isLeaderNeeded !== true) {
       const result = await this.#read(operation);
       if (result !== undefined) return result;
     }
@@ -205,20 +209,21 @@ export class KeyCoordinator implements KeyOperations {
   }
 
   /** Carries the operation out if this node leads the key, or may lead it. */
-  async #leadHere(
-    operation: KeyOperation,
-    key: AskedKey,
-    replaces: number,
-  ): Promise<Extract<Led<KeyResult>, { readonly kind: 'led' | 'not-leading' }>> {
+  async #leadHere(operation: KeyOperation, key: AskedKey, replaces: number): Promise<LedHere> {
     const { leaders, env, self } = this.#deps;
     const { request, deadlineMs } = operation;
     const partition = leaders.of(key);
-    const lead = await partition.ready(replaces);
+    const lead = partition.readyNow ?? (await partition.ready(replaces));
     if (!(lead instanceof Leadership)) return { kind: 'not-leading', leader: lead };
     const progress: RequestProgress = { acked: 0, hasReachedMajority: false };
     const serve = (round: Leadership, ledKey: LedKey): Asking<ServedRequest> =>
       serveRequest(round, ledKey, request, () => env.clock.wallMicros());
-    const served = await partition.carryOut(lead, key, serve, deadlineMs, progress).catch(storageFailed);
+    let served: ServedRequest;
+    try {
+      served = await partition.carryOut(lead, key, serve, deadlineMs, progress);
+    } catch (error) {
+      storageFailed(error);
+    }
     if (served.kind === 'failed') {
       if (served.isSent && request.change !== undefined) {
         if (partition.present === lead || env.clock.monotonicMs() >= deadlineMs)
@@ -347,6 +352,12 @@ export class KeyCoordinator implements KeyOperations {
       failures: [],
     });
   }
+}
+
+/** For a node that has passed the operation on, and has to find the leader itself. */
+function resultOfLeader(led: LedHere): KeyResult {
+  if (led.kind === 'led') return led.result;
+  throw new NotLeadingError(led.leader);
 }
 
 /** This node's own store could not be read, so nothing was sent. */

@@ -4,6 +4,7 @@
  */
 
 import type { NodeId } from '../core/identity.ts';
+import { PartitionTable } from '../core/layout/partition-table.ts';
 import type { KeyPartition } from '../core/layout/voting-stores.ts';
 import type { KnownLeader } from '../core/linearizable/not-leading.ts';
 import type { Env } from '../env/env.ts';
@@ -37,11 +38,11 @@ const avoidedMs = 1_000;
 
 export class LeaderRoutes {
   readonly #deps: LeaderRoutesDependencies;
-  readonly #known = new Map<number, Known>();
+  readonly #known = new PartitionTable<Known>();
   /** For each node that did not answer, the time until which it is not asked. */
   readonly #avoided = new Map<NodeId, number>();
   /** For each partition and node, the time until which the node is not asked to lead the partition, because it could not. */
-  readonly #unable = new Map<number, Map<NodeId, number>>();
+  readonly #unable = new PartitionTable<Map<NodeId, number>>();
 
   constructor(dependencies: LeaderRoutesDependencies) {
     this.#deps = dependencies;
@@ -50,7 +51,7 @@ export class LeaderRoutes {
   /** `undefined`: no owner can be reached. */
   to(place: KeyPartition): LeaderRoute | undefined {
     const { homesOf, env } = this.#deps;
-    const known = this.#known.get(nameOf(place));
+    const known = this.#known.get(place);
     const { leader, namedBy, round = 0 } = known ?? {};
     if (leader !== undefined && this.#isReachable(leader, place))
       return { node: leader, replaces: 0, relay: false };
@@ -69,28 +70,26 @@ export class LeaderRoutes {
 
   /** A node has said who leads. */
   named(place: KeyPartition, by: NodeId, { node: leader, round }: KnownLeader): void {
-    const name = nameOf(place);
-    const known = this.#known.get(name);
-    if (leader === undefined) this.#leave(name, by);
+    const known = this.#known.get(place);
+    if (leader === undefined) this.#leave(place, by);
     if (known !== undefined && known.round > round) {
       // A node that no longer owns the partition has forgotten the round that it led.
       if (known.leader === by) Object.assign(known, { leader: undefined, namedBy: undefined });
       return;
     }
-    this.#known.set(name, { leader, round, namedBy: leader === undefined ? undefined : by });
+    this.#known.set(place, { leader, round, namedBy: leader === undefined ? undefined : by });
   }
 
   /** A node has carried out an operation as the leader. */
   led(place: KeyPartition, node: NodeId): void {
-    const name = nameOf(place);
-    const known = this.#known.get(name);
-    if (known === undefined) this.#known.set(name, { leader: node, round: 0, namedBy: undefined });
+    const known = this.#known.get(place);
+    if (known === undefined) this.#known.set(place, { leader: node, round: 0, namedBy: undefined });
     else if (known.leader !== node) Object.assign(known, { leader: node, namedBy: undefined });
   }
 
   /** A node did not answer or did nothing. `relay`: it was asked to pass the operation on. */
   failed(place: KeyPartition, { node, relay }: LeaderRoute): void {
-    const known = this.#known.get(nameOf(place));
+    const known = this.#known.get(place);
     if (known !== undefined && (relay || known.leader === node)) {
       known.leader = undefined;
       known.namedBy = undefined;
@@ -99,10 +98,10 @@ export class LeaderRoutes {
   }
 
   /** Stops asking the node to lead this partition for a while. */
-  #leave(name: number, node: NodeId): void {
-    const unable = this.#unable.get(name) ?? new Map<NodeId, number>();
+  #leave(place: KeyPartition, node: NodeId): void {
+    const unable = this.#unable.get(place) ?? new Map<NodeId, number>();
     unable.set(node, this.#avoidedUntilMs);
-    this.#unable.set(name, unable);
+    this.#unable.set(place, unable);
   }
 
   get #avoidedUntilMs(): number {
@@ -112,11 +111,7 @@ export class LeaderRoutes {
   #isReachable(node: NodeId, place: KeyPartition): boolean {
     const { self, isUp, env } = this.#deps;
     if (node !== self && !isUp(node)) return false;
-    const unableUntilMs = this.#unable.get(nameOf(place))?.get(node) ?? 0;
-    return env.clock.monotonicMs() >= Math.max(unableUntilMs, this.#avoided.get(node) ?? 0);
+    const untilMs = Math.max(this.#unable.get(place)?.get(node) ?? 0, this.#avoided.get(node) ?? 0);
+    return untilMs === 0 || env.clock.monotonicMs() >= untilMs;
   }
-}
-
-function nameOf({ replication, partition }: KeyPartition): number {
-  return replication * 65_536 + partition;
 }

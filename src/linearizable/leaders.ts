@@ -1,5 +1,6 @@
 /** The partitions of linearizable keys that this node leads, or was asked to lead. */
 
+import { PartitionTable } from '../core/layout/partition-table.ts';
 import type { KeyPartition } from '../core/layout/voting-stores.ts';
 import type { AskedKey } from '../core/linearizable/owner-question.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -23,8 +24,8 @@ export const quietMsMax = 100;
 export class Leaders {
   readonly #deps: LeadersDependencies;
   readonly #parts: PartitionLeadParts;
-  readonly #partitions = new Map<number, PartitionLead>();
-  readonly #waiting = new Set<PartitionLead>();
+  readonly #partitions = new PartitionTable<PartitionLead>();
+  #waiting: PartitionLead[] = [];
   #watchTimer: Timer | undefined;
   #tidyTimer: Timer | undefined;
   #closed = false;
@@ -37,12 +38,11 @@ export class Leaders {
   }
 
   of(place: KeyPartition): PartitionLead {
-    const name = place.replication * 65_536 + place.partition;
-    let lead = this.#partitions.get(name);
+    let lead = this.#partitions.get(place);
     if (lead === undefined) {
       // A new object, because `place` may be that of a key.
       lead = new PartitionLead(this.#parts, { replication: place.replication, partition: place.partition });
-      this.#partitions.set(name, lead);
+      this.#partitions.set(place, lead);
       this.#tidyTimer ??= this.#deps.env.timers.every(tidyMs, () => {
         this.#settle();
         this.#handBack();
@@ -78,11 +78,11 @@ export class Leaders {
   }
 
   #watch(lead: PartitionLead): void {
-    this.#waiting.add(lead);
+    this.#waiting.push(lead);
     if (this.#watchTimer !== undefined || this.#closed) return;
     this.#watchTimer = this.#deps.env.timers.every(watchMs, () => {
-      for (const each of this.#waiting) if (!each.watch()) this.#waiting.delete(each);
-      if (this.#waiting.size > 0) return;
+      this.#waiting = this.#waiting.filter((each) => each.watch());
+      if (this.#waiting.length > 0) return;
       this.#watchTimer?.cancel();
       this.#watchTimer = undefined;
     });

@@ -50,13 +50,13 @@ export interface PartitionLeadParts extends OwnersQuestionParts {
   readonly isUp: (node: NodeId) => boolean;
   /** The replica id of a node's present store. `undefined`: it is not up. */
   readonly storeOf: (node: NodeId) => number | undefined;
-  /** Whether so much is waiting for this node's disk that another node should lead. */
+  /** Whether so much is waiting for this node's disk, or missing on it, that another node should lead. */
   readonly isDiskBehind: () => boolean;
   readonly timers: Timers;
   readonly waits: KeyWaits;
   /** Called when an owner that was asked for a record has a damaged one. */
   readonly onDamaged: (key: AskedKey, damage: ReportedDamage) => void;
-  /** Called when a question begins to wait for a majority and no other does. From then on `watch` has to be called regularly. */
+  /** Called when a question waits for a majority. Then `watch` has to be called regularly, until it returns false. */
   readonly onWaiting: (lead: PartitionLead) => void;
   readonly onTaken: () => void;
   readonly onEnded: (why: LeadEnd) => void;
@@ -92,6 +92,7 @@ export class PartitionLead {
   /** The number of questions that wait for a majority, and since when none has reached one. */
   #waiting = 0;
   #waitingSinceMs = 0;
+  #isWatched = false;
   /** Until this time this node lets others lead. */
   #restsUntilMs = 0;
   #requests = 0;
@@ -123,6 +124,12 @@ export class PartitionLead {
   /** Requests that are being carried out. */
   get requests(): number {
     return this.#requests;
+  }
+
+  /** What `ready` would resolve with, if this node leads and nothing is in the way. That is so for nearly every request. */
+  get readyNow(): Leadership | undefined {
+    const lead = this.#ending === undefined ? this.present : undefined;
+    return lead === undefined || lead.isUsedUp || this.#isBehind ? undefined : lead;
   }
 
   /** The round to continue in, if this node leads or may lead. `replaces`: the round of a leader that somebody has found dead. */
@@ -256,7 +263,8 @@ export class PartitionLead {
 
   /** Ends the lead if no majority was reached for too long. Returns whether a question still waits for one. */
   watch(): boolean {
-    if (this.#waiting === 0) return false;
+    this.#isWatched = this.#waiting > 0;
+    if (!this.#isWatched) return false;
     const nowMs = this.#parts.clock.monotonicMs();
     if (nowMs - this.#waitingSinceMs >= majorityMsMax && this.#lead !== undefined)
       this.#resign('no-majority');
@@ -327,7 +335,8 @@ export class PartitionLead {
     if (needsMajority) this.#waiting++;
     if (needsMajority && this.#waiting === 1) {
       this.#waitingSinceMs = clock.monotonicMs();
-      onWaiting(this);
+      if (!this.#isWatched) onWaiting(this);
+      this.#isWatched = true;
     }
     const asked = new OwnersQuestion(
       this.#parts,

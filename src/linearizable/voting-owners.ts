@@ -41,7 +41,7 @@ export class VotingOwners {
   /** Returns the same object every time under one map. */
   groupsOf({ replication, partition }: KeyPartition): OwnerGroups {
     this.#follow();
-    // One object for each partition and map, because the layout keeps them.
+    // The layout gives all partitions with the same owners the same object.
     const owners = this.#layout.ownersOf(replication, partition).groups;
     let groups = this.#groups.get(owners);
     if (groups === undefined) {

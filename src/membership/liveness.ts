@@ -230,6 +230,12 @@ export class AccrualLiveness implements Liveness {
     };
   }
 
+  /** The same as in `viewOf`, for callers that ask with every request. */
+  heartbeatAgoMs(node: string): number | undefined {
+    const heardMs = this.#detector.heardMs(node);
+    return heardMs === undefined ? undefined : this.#nowMs - heardMs;
+  }
+
   /** A peer answered a heartbeat. */
   heartbeatAnswered(node: string, sample: Omit<HeartbeatSample, 'hybridOffsetMicros'>): void {
     if (!this.#detector.watched.has(node)) return;

@@ -252,6 +252,11 @@ export class Peers {
     return this.#detector.isUp(node) && this.link(node).connected;
   }
 
+  /** `undefined`: the node has never answered a heartbeat, or is not sent any. */
+  heartbeatAgoMs(node: NodeId): number | undefined {
+    return this.#detector.heartbeatAgoMs(node);
+  }
+
   latencyMs(node: NodeId): number {
     if (node === this.#config.node) return 0;
     const penaltyMs = this.#detector.state(node) === 'up' ? 0 : suspectPenaltyMs;
@@ -275,6 +280,11 @@ export class Peers {
       calls += data.callsInFlight + background.callsInFlight;
     }
     return calls;
+  }
+
+  /** Calls of other nodes on the data channel since the start. Nearly all of them are made for clients. */
+  get clientCallsServed(): number {
+    return this.#servers[0]?.counters.calls ?? 0;
   }
 
   /** Why this node does not answer calls yet, or not those that need a node which has joined. */

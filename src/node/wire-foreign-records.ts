@@ -46,7 +46,7 @@ export function wireForeignRecords(
     await dropForeignRecords({ partitions, classes, owns, clear }, isStopped);
     // If a later change gives the partition back, it also brings what its owners have promised by then.
     for (const [, { replication }] of classes) {
-      for (const partition of [...store.promises.partitionsOf(replication)] as PartitionId[])
+      for (const partition of store.promises.partitionsOf(replication))
         if (!owns(replication, partition)) await store.promises.remove({ replication, partition });
     }
     // The cache must hold only what the disk holds. Otherwise old records would be back if this node came to own their keys again.

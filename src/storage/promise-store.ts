@@ -5,6 +5,8 @@
  * Engine key: 0x08, N of the buckets as one byte, the partition as two bytes big-endian. These bytes may not change.
  */
 
+import { type PartitionId, partitionId } from '../core/identity.ts';
+import { PartitionTable } from '../core/layout/partition-table.ts';
 import type { KeyPartition } from '../core/layout/voting-stores.ts';
 import { noPromise, type PartitionPromise } from '../core/linearizable/partition-promise.ts';
 import { decodePromise, encodePromise } from '../core/linearizable/partition-promise-codec.ts';
@@ -46,34 +48,34 @@ export async function openPromiseStore(
   deps: PromiseStoreDependencies,
   format: number,
 ): Promise<PromiseStore> {
-  const held = new Map<number, Held>();
+  const held = new PartitionTable<Held>();
   if (format < linearizableFormat) return new PromiseStore(deps, held);
   for await (const [key, value] of deps.engine.entries(range)) {
     const payload = openValue(deps.crc32, key, value);
     if (payload === undefined) await deps.commit.write({ kind: 'delete', key }, { sync: true });
-    else held.set(nameAt(key), { promise: decodePromise(payload), storing: undefined });
+    else held.set(placeAt(key), { promise: decodePromise(payload), storing: undefined });
   }
   return new PromiseStore(deps, held);
 }
 
 export class PromiseStore {
   readonly #deps: PromiseStoreDependencies;
-  readonly #held: Map<number, Held>;
+  readonly #held: PartitionTable<Held>;
 
   /** Use `openPromiseStore`. */
-  constructor(deps: PromiseStoreDependencies, held: Map<number, Held>) {
+  constructor(deps: PromiseStoreDependencies, held: PartitionTable<Held>) {
     this.#deps = deps;
     this.#held = held;
   }
 
   /** The newest promise, even if it is still being stored. */
   get(place: KeyPartition): PartitionPromise {
-    return this.#held.get(nameOf(place))?.promise ?? noPromise;
+    return this.#held.get(place)?.promise ?? noPromise;
   }
 
   /** Resolves when the newest promise is on stable storage. `undefined`: it already is. Rejects with EngineError. */
   storing(place: KeyPartition): Promise<void> | undefined {
-    return this.#held.get(nameOf(place))?.storing;
+    return this.#held.get(place)?.storing;
   }
 
   /** Replaces the promise of the partition. Resolves when it is on stable storage. Rejects with EngineError. */
@@ -83,7 +85,7 @@ export class PromiseStore {
     const value = sealValue(crc32, key, encodePromise(promise));
     const storing = commit.write({ kind: 'put', key, value }, { sync: true });
     const held: Held = { promise, storing };
-    this.#held.set(nameOf(place), held);
+    this.#held.set(place, held);
     storing.then(
       () => {
         held.storing = undefined;
@@ -96,28 +98,21 @@ export class PromiseStore {
 
   /** Forgets the promises of a partition that this node no longer owns. Rejects with EngineError. */
   async remove(place: KeyPartition): Promise<void> {
-    if (!this.#held.delete(nameOf(place))) return;
+    if (!this.#held.delete(place)) return;
     await this.#deps.commit.write({ kind: 'delete', key: engineKeyOf(place) }, { sync: true });
   }
 
   /** The partitions with a promise, for buckets with this N. */
-  *partitionsOf(replication: number): Iterable<number> {
-    for (const name of this.#held.keys())
-      if (Math.floor(name / partitionsMax) === replication) yield name % partitionsMax;
+  partitionsOf(replication: number): readonly PartitionId[] {
+    return this.#held.partitionsOf(replication);
   }
-}
-
-const partitionsMax = 65_536;
-
-function nameOf({ replication, partition }: KeyPartition): number {
-  return replication * partitionsMax + partition;
 }
 
 function engineKeyOf({ replication, partition }: KeyPartition): Uint8Array {
   return Uint8Array.of(prefix, replication, partition >> 8, partition & 0xff);
 }
 
-function nameAt(key: Uint8Array): number {
+function placeAt(key: Uint8Array): KeyPartition {
   const [, replication = 0, high = 0, low = 0] = key;
-  return replication * partitionsMax + high * 256 + low;
+  return { replication, partition: partitionId(high * 256 + low) };
 }

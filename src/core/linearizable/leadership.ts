@@ -33,6 +33,7 @@ export interface LeadershipOptions {
 
 /** Stamps that are kept for requests that have already begun when the round has none left for new ones. */
 const stampsReserved = 2 ** 20;
+const usualOptions: LeadershipOptions = { requestsMax };
 const none: readonly never[] = [];
 
 export class Leadership {
@@ -44,7 +45,7 @@ export class Leadership {
   #keys: Map<string, LedKey> | undefined;
   #counter = 0;
 
-  constructor(round: number, groups: OwnerGroups, options: LeadershipOptions = { requestsMax }) {
+  constructor(round: number, groups: OwnerGroups, options: LeadershipOptions = usualOptions) {
     this.round = round;
     this.groups = groups;
     this.options = options;

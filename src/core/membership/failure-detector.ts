@@ -189,6 +189,11 @@ export class FailureDetector {
     return unwatched && { ...unwatched, phi: 0, heardMs: undefined, incarnation };
   }
 
+  /** When a peer last answered a heartbeat. `undefined`: never, or it is not watched. */
+  heardMs(node: string): number | undefined {
+    return this.#watched.get(node)?.suspicion.heardMs;
+  }
+
   /** Begins to count. Earlier silence counts against nobody. */
   start(nowMs: number): void {
     this.#lookedMs = nowMs;

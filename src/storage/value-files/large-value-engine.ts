@@ -122,21 +122,21 @@ class LargeValueEngine implements StorageEngine {
 
   write(operations: readonly EngineOperation[], options: { readonly sync: boolean }): Promise<void> {
     this.#hasChanged = true;
-    return this.#gate.write(async () => {
+    return this.#gate.write(() => {
       this.#state.check();
-      await this.#lsm.write(await this.#withPlaces(operations), options);
+      if (!this.#areApart || !operations.some(this.#isLarge)) return this.#lsm.write(operations, options);
+      return this.#withPlaces(operations).then((placed) => this.#lsm.write(placed, options));
     });
   }
 
+  readonly #isLarge = (operation: EngineOperation): operation is Extract<EngineOperation, { kind: 'put' }> =>
+    operation.kind === 'put' && operation.value.length >= this.#options.valueBytesMin;
+
   /** Stores large values, and replaces them by their places in the operations. */
   async #withPlaces(operations: readonly EngineOperation[]): Promise<readonly EngineOperation[]> {
-    const isLarge = (operation: EngineOperation): operation is Extract<EngineOperation, { kind: 'put' }> =>
-      operation.kind === 'put' && operation.value.length >= this.#options.valueBytesMin;
-    const large = this.#areApart ? operations.filter(isLarge) : [];
-    if (large.length === 0) return operations;
-    const places = (await this.#append(large)).values();
+    const places = (await this.#append(operations.filter(this.#isLarge))).values();
     return operations.map((operation) => {
-      const place = isLarge(operation) ? places.next().value : undefined;
+      const place = this.#isLarge(operation) ? places.next().value : undefined;
       const { key } = operation;
       return place === undefined ? operation : { kind: 'put', key, value: encodePlace(key, place) };
     });
