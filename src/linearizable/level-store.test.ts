@@ -32,6 +32,7 @@ test('a new store is level once it was compared with all others under the map th
   level.compared(other, 3, 4);
   level.compared(third, 3, 5);
   expect(level.isLevel).toBe(false);
+  expect(level.uncompared).toEqual([other]);
   level.compared(other, 3, 5);
   expect(level.isLevel).toBe(true);
 });

@@ -7,6 +7,7 @@
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { ClusterMap, VotingStore } from '../core/layout/cluster-map.ts';
+import { isAwaitingVote } from '../core/layout/voting-stores.ts';
 
 export interface LevelStoreDependencies {
   readonly self: NodeId;
@@ -39,20 +40,28 @@ export class LevelStore {
   }
 
   get isLevel(): boolean {
-    const { self, store, map, pairs } = this.#deps;
-    const { voters, number, present } = map();
-    const isNext = voters?.some(({ node, next }) => node === self && next === store) === true;
-    if (!isNext) return false;
-    const copies = new Set(
-      present.buckets.flatMap(({ conflictPolicy, replication }) =>
-        conflictPolicy === 'linearizable' ? [replication] : [],
-      ),
-    );
-    const isCompared = pairs().every(
+    const { self, store, map } = this.#deps;
+    if (!isAwaitingVote(map(), self, store) || this.uncompared.length > 0) return false;
+    return [...this.#copies].every((replication) => this.#knowsAll(replication));
+  }
+
+  /** The other owners of linearizable keys that this store was not compared with under the present map. */
+  get uncompared(): readonly NodeId[] {
+    const { map, pairs } = this.#deps;
+    const copies = this.#copies;
+    const isPresent = map().number === this.#mapNumber;
+    const due = pairs().filter(
       ({ peer, replication }) =>
-        !copies.has(replication) || (number === this.#mapNumber && this.#equal.has(`${replication} ${peer}`)),
+        copies.has(replication) && !(isPresent && this.#equal.has(`${replication} ${peer}`)),
     );
-    return isCompared && [...copies].every((replication) => this.#knowsAll(replication));
+    return [...new Set(due.map(({ peer }) => peer))];
+  }
+
+  /** The numbers of copies of linearizable buckets. */
+  get #copies(): ReadonlySet<number> {
+    const { buckets } = this.#deps.map().present;
+    const agreed = buckets.filter(({ conflictPolicy }) => conflictPolicy === 'linearizable');
+    return new Set(agreed.map(({ replication }) => replication));
   }
 
   /**

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { partitionId } from '../core/identity.ts';
-import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import { AskOwner, AskOwner_Step, OwnerAnswer_Kind, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from '../peer-link/peer-calls.ts';
 import type { AskedAnswer } from './owner-client.ts';
-import { PeerOwner } from './peer-owner.ts';
+import { ownerCalls, PeerOwner } from './peer-owner.ts';
 
 const key = { recordKey: Uint8Array.of(1), replication: 3, partition: partitionId(1) };
 
@@ -22,4 +22,14 @@ test.each<[string, CallOutcome, AskedAnswer]>([
   const question = { kind: 'show', round: 1, isStampEnough: true } as const;
   owner.ask({ key, store: 2, question }, 100, (answer) => answers.push(answer), 1);
   expect(answers).toEqual([learned]);
+});
+
+test('a store that abstains promises nothing', () => {
+  const never = (): never => expect.unreachable();
+  const records = { promise: never, answer: never };
+  const { askOwner } = ownerCalls({ records, store: 2, abstains: () => true, placeOf: never, partitions: 8 });
+  const asked = { step: AskOwner_Step.STEP_PROMISE, store: 2, round: 5, leaderStore: 1, leaderProcess: 1 };
+  expect(askOwner(AskOwner.fromJSON(asked), { node: 'n1', deadlineMs: 100, placedBy: 1 })).toMatchObject({
+    value: { kind: OwnerAnswer_Kind.KIND_OTHER_STORE },
+  });
 });

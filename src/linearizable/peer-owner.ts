@@ -123,6 +123,8 @@ export interface OwnerCallsDependencies {
   readonly records: OwnRecords;
   /** The replica id of this node's store. */
   readonly store: number;
+  /** Whether the store answers like one that was not meant: see store-refill.ts. Default: no. */
+  readonly abstains?: () => boolean;
   /** Where a key is placed. Throws MalformedError for a key that is in no linearizable bucket. */
   readonly placeOf: (recordKey: Uint8Array) => AskedOwner['key'];
   /** The number of partitions. */
@@ -144,7 +146,7 @@ export function ownerCalls(deps: OwnerCallsDependencies): Required<Pick<PeerCall
   const { records, placeOf } = deps;
   return {
     askOwner: (call) => {
-      if (call.store !== deps.store) return wired({ kind: 'other-store' });
+      if (call.store !== deps.store || deps.abstains?.() === true) return wired({ kind: 'other-store' });
       const question = questionOf(call, deps.partitions);
       const { outcome, stored } =
         question.kind === 'promise'

@@ -7,6 +7,7 @@ import type { Config } from '../config/config.ts';
 import { softwareVersion } from '../config/software-version.ts';
 import { plainPorts } from '../config/tls-config.ts';
 import type { NodeId } from '../core/identity.ts';
+import { isAwaitingVote } from '../core/layout/voting-stores.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import { DiskSpace } from '../storage/disk-space.ts';
@@ -84,6 +85,14 @@ function alarmsOf(parts: NodeParts, config: Config, unreadyReason: string | unde
   if (hintShare > hintShareAlarming) {
     alarms.push(
       `hints fill ${Math.round(100 * hintShare)} % of hints.bytes_max: beyond it they are dropped, and comparisons have to find what they stood for`,
+    );
+  }
+  if (isAwaitingVote(parts.layout.map, parts.layout.self.id)) {
+    const waitsFor = parts.storeRefill.isCopying
+      ? 'copies them'
+      : 'waits to be compared with all other owners';
+    alarms.push(
+      `this node's new store has no vote on linearizable keys yet: it ${waitsFor}. Keep the other nodes up`,
     );
   }
   const { overdue } = parts.tombstones.collection.counters;

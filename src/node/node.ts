@@ -191,6 +191,7 @@ export class Node {
     this.#parts.reconfiguration.start();
     this.#parts.changePart.start();
     this.#parts.droppedBuckets.start();
+    this.#parts.storeRefill.start();
     this.#parts.storedBytes.start();
     // The mark lies ahead of the wall clock, which the hybrid clock follows. It must not simply lie ahead of the hybrid clock:
     // that clock begins at the mark, so the mark would gain on the wall clock with every restart.
@@ -313,7 +314,8 @@ export class Node {
     this.#parts.reconfiguration.close();
     this.#parts.waitingNodes.close();
     this.#parts.leaders.close();
-    const parted = Promise.all([this.#parts.changePart.stop(), this.#parts.droppedBuckets.stop()]);
+    const { changePart, droppedBuckets, storeRefill } = this.#parts;
+    const parted = Promise.all([changePart.stop(), droppedBuckets.stop(), storeRefill.stop()]);
     // Stopped first, so that nobody waits for an operation whose end this node will not see.
     const operated = operations.stop();
     if (this.#server !== undefined) {

@@ -5,9 +5,11 @@ import type { Config } from '../config/config.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { nodeId, type PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { isAwaitingVote } from '../core/layout/voting-stores.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import { LevelStore } from '../linearizable/level-store.ts';
 import { leaderOf } from '../linearizable/peer-owner.ts';
+import type { StoreRefill } from '../linearizable/store-refill.ts';
 import type { Peers } from '../membership/peers.ts';
 import type { Logger } from '../observe/log.ts';
 import { AntiEntropy, type ComparedPeer, type EndedComparison } from '../repair/comparison/anti-entropy.ts';
@@ -31,6 +33,7 @@ export interface AntiEntropyParts {
 export interface AntiEntropyWiring {
   readonly replica: ReplicaParts;
   readonly peers: Peers;
+  readonly storeRefill: Pick<StoreRefill, 'isCopying'>;
   readonly coordinator: Pick<Coordinator, 'repairLater'>;
   /** Called after every comparison that ended well, with how long ago it began. */
   readonly onEqual: (ended: EndedComparison, begunAgoMs: number) => void;
@@ -40,6 +43,7 @@ export interface AntiEntropyWiring {
 export function answerComparisons(
   layout: ClusterLayout,
   { trees, store, judged, closing }: ReplicaParts,
+  storeRefill: Pick<StoreRefill, 'isCopying'>,
   logPlace: () => PeerPlace | undefined,
 ): ReturnType<typeof comparisonCalls> {
   const settle = async (): Promise<number> => {
@@ -51,12 +55,13 @@ export function answerComparisons(
   };
   return comparisonCalls({
     trees,
+    isFilling: () => storeRefill.isCopying,
     logPlace,
     settle,
     told: () => closing.ownStore,
     promisesFor: (caller, replication) => {
       const { step, map } = layout;
-      const isNew = map.voters?.some(({ node, next }) => node === caller && next !== undefined) === true;
+      const isNew = isAwaitingVote(map, caller);
       if (map.voters === undefined || !(isNew || step === 'copy' || step === 'both')) return [];
       return trees.sharedPartitions(caller, replication, 'held-by-peer').flatMap((partition) => {
         const { round, leader, floor } = store.promises.get({ replication, partition });
@@ -81,7 +86,7 @@ export function answerComparisons(
 
 export function wireAntiEntropy(
   foundation: Foundation,
-  { replica, peers, coordinator, onEqual }: AntiEntropyWiring,
+  { replica, peers, storeRefill, coordinator, onEqual }: AntiEntropyWiring,
   config: Config,
 ): AntiEntropyParts {
   const { env, log, metrics, layout, background } = foundation;
@@ -132,7 +137,7 @@ export function wireAntiEntropy(
         merge: (recordKey, record, options) => records.merge(recordKey, record, options),
       },
       peers: () => layout.others.map(({ id }) => id),
-      mayCompare: (peer) => peers.isUp(peer),
+      mayCompare: (peer) => peers.isUp(peer) && !storeRefill.isCopying,
       linkOf: (peer) => (layout.isMember(peer) ? peers.background(peer) : undefined),
       repairLater: (recordKey) => {
         const bucket = layout.bucketOf(recordKey);
@@ -148,7 +153,7 @@ export function wireAntiEntropy(
     config.antiEntropy,
   );
   peers.liveness.onChange(({ node, to }) => {
-    if (to === 'up') antiEntropy.peerIsBack(nodeId(node));
+    if (to === 'up') antiEntropy.compareSoon(nodeId(node));
   });
   layout.onChange(() => antiEntropy.layoutChanged());
   const operations = new Operations(env, onError);

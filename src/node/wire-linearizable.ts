@@ -17,6 +17,7 @@ import { Leaders } from '../linearizable/leaders.ts';
 import { type OwnerClient, OwnOwner } from '../linearizable/owner-client.ts';
 import type { OwnersQuestion } from '../linearizable/owners-question.ts';
 import { ownerCalls, PeerOwner } from '../linearizable/peer-owner.ts';
+import type { StoreRefill } from '../linearizable/store-refill.ts';
 import { VotingOwners } from '../linearizable/voting-owners.ts';
 import type { Peers } from '../membership/peers.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
@@ -31,6 +32,8 @@ export interface LinearizableParts {
   readonly keyCollection: KeyCollection;
 }
 
+type Refilled = { readonly storeRefill: Pick<StoreRefill, 'isCopying'> };
+
 /**
  * A node with more bytes than this waiting for its disk does not lead. Followers accept as much from one leader: see
  * `PeerServerOptions`.
@@ -42,7 +45,7 @@ const nothing = new Uint8Array(0);
 
 export function wireLinearizable(
   { env, log, layout, keyHash64, background, metrics }: Foundation,
-  { replica, peers }: { readonly replica: ReplicaParts; readonly peers: Peers },
+  { replica, peers, storeRefill }: { readonly replica: ReplicaParts; readonly peers: Peers } & Refilled,
   options: { readonly startedAtMicros: number; readonly heartbeatMs: number; readonly graceMs: number },
 ): LinearizableParts {
   const { store, agreed } = replica;
@@ -58,7 +61,7 @@ export function wireLinearizable(
   const clientOf = (node: NodeId): OwnerClient => (node === self ? own : new PeerOwner(peers.link(node)));
   const isUp = (node: NodeId): boolean => peers.isUp(node);
   const isAnswering = (node: NodeId): boolean => {
-    const silentMs = peers.liveness.viewOf(node)?.lastHeartbeatAgoMs ?? 0;
+    const silentMs = peers.heartbeatAgoMs(node) ?? 0;
     return isUp(node) && silentMs < heartbeatsMissed * options.heartbeatMs;
   };
   const storeOf = (node: NodeId): number | undefined =>
@@ -71,7 +74,7 @@ export function wireLinearizable(
     records: agreed,
     promiseOf: (place) => store.promises.get(place),
     isUp: isAnswering,
-    isDiskBehind: () => store.queuedBytes > queuedBytesMax,
+    isDiskBehind: () => store.queuedBytes > queuedBytesMax || storeRefill.isCopying,
     onDamaged: ({ recordKey, replication }, damage) => keyUpkeep.damaged(recordKey, replication, damage),
     onTaken: () => metrics.linearizable.taken(),
     onEnded: (why) => metrics.linearizable.ended(why),
@@ -116,7 +119,7 @@ export function wireLinearizable(
 export function linearizableCalls(
   { env, layout }: Foundation,
   { store, agreed }: ReplicaParts,
-  { keyCoordinator, keyUpkeep }: LinearizableParts,
+  { keyCoordinator, keyUpkeep, storeRefill }: LinearizableParts & Refilled,
   { executeOperation }: Pick<KeyValueService, 'executeOperation'>,
 ): Required<Pick<PeerCallHandlers, 'askOwner' | 'leadKey'>> {
   const replicationOf = (recordKey: Uint8Array): number => {
@@ -128,6 +131,7 @@ export function linearizableCalls(
     ...ownerCalls({
       records: agreed,
       store: store.identity.replicaId,
+      abstains: () => storeRefill.isCopying,
       partitions: layout.partitions,
       placeOf: (recordKey) => keyCoordinator.keyOf(recordKey, replicationOf(recordKey)),
     }),

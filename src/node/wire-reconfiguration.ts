@@ -3,21 +3,15 @@
 import { softwareVersion } from '../config/software-version.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { type ClusterMap, decodeMap } from '../core/layout/cluster-map.ts';
-import { copySources } from '../core/layout/copy-sources.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { isOfLostPart } from '../core/layout/recovered-map.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
-import { leafOf } from '../core/repair/merkle-tree.ts';
 import { unthrottled } from '../core/repair/throttle.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../membership/peers.ts';
-import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import { askForMap } from '../reconfiguration/ask-for-map.ts';
 import { ChangePart, type ComparisonEnd } from '../reconfiguration/change-part.ts';
-import { CopiedRecords, type CopiedRecordsDependencies } from '../reconfiguration/copied-records.ts';
 import type { DroppedBuckets } from '../reconfiguration/dropped-buckets.ts';
-import { copyPartitions, type ReadRange } from '../reconfiguration/partition-copy.ts';
-import { rangeCalls } from '../reconfiguration/range-calls.ts';
 import { Reconfiguration } from '../reconfiguration/reconfiguration.ts';
 import { WaitingNodes } from '../reconfiguration/waiting-nodes.ts';
 import type { AntiEntropy } from '../repair/comparison/anti-entropy.ts';
@@ -27,6 +21,7 @@ import { findSettledEpoch } from '../repair/hints/settled-epoch.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { Foundation } from './foundation.ts';
 import { type ForeignRecords, wireForeignRecords } from './wire-foreign-records.ts';
+import type { CopyPartitions } from './wire-partition-copy.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
 /** What follows the cluster map, in a node. */
@@ -38,13 +33,6 @@ export interface ReconfigurationParts {
   readonly learnFrom: (node: NodeId) => Promise<void>;
 }
 
-/** Bytes of records in one answer. */
-const rangeBytes = 64 * 1024;
-/** About this many records are in one answer. */
-const recordsOfRange = 256;
-/** Record keys begin with the name of a bucket, which is ASCII, so all of them come before this. */
-const behindRecordKeys = Uint8Array.of(0x80);
-const rangeTimeoutMs = 10_000;
 const mapTimeoutMs = 3_000;
 /** An operator is waiting for the answer. */
 const answerTimeoutMs = 1_000;
@@ -57,6 +45,7 @@ export function wireReconfiguration(
     readonly replica: ReplicaParts;
     readonly peers: Peers;
     readonly antiEntropy: AntiEntropy;
+    readonly copyPartitions: CopyPartitions;
     readonly hints: HintHandover;
     readonly diskFree: () => number;
     readonly droppedBuckets: DroppedBuckets;
@@ -153,31 +142,12 @@ export function wireReconfiguration(
   return { reconfiguration, changePart, waitingNodes, learnFrom };
 }
 
-/** The handlers of calls between nodes that follow the cluster map. */
-export function reconfigurationCalls(
-  { layout }: Foundation,
-  { store }: ReplicaParts,
-  { reconfiguration }: ReconfigurationParts,
-): Required<Pick<PeerCallHandlers, 'tellMap' | 'voteOnMap' | 'readChange' | 'readRange'>> {
-  return {
-    ...reconfiguration.calls,
-    ...rangeCalls({
-      blocks: (partition, from) =>
-        store.records.blocksWithin([partition], { from, to: behindRecordKeys }, recordsOfRange),
-      isComing: (node, recordKey, partition) => {
-        const ownerClass = layout.ownerClassOf(bucketNameOf(recordKey));
-        return ownerClass !== undefined && layout.isComing(ownerClass, partition, node);
-      },
-    }),
-  };
-}
-
 /** How records move to this node and away from it. */
 function movingOf(
-  { env, layout, background, keyHash64 }: Foundation,
+  { layout, keyHash64 }: Foundation,
   {
     replica,
-    peers,
+    copyPartitions,
     antiEntropy,
     foreignRecords,
   }: { readonly foreignRecords: ForeignRecords } & Omit<
@@ -185,24 +155,7 @@ function movingOf(
     'diskFree' | 'hints' | 'droppedBuckets' | 'isLevel'
   >,
 ): Pick<ConstructorParameters<typeof ChangePart>[0], 'copy' | 'compare' | 'drop'> {
-  const { store, records, trees } = replica;
-  const throttle = background.throttle('rebuild');
-  const nextTurn = (): Promise<void> => new Promise((resolve) => env.timers.endOfTick(resolve));
-  const readRange: ReadRange = (source, partition, after) =>
-    new Promise((resolve) =>
-      peers
-        .background(source)
-        .call(
-          { $case: 'readRange', value: { partition, after, bytesMax: rangeBytes } },
-          rangeTimeoutMs,
-          (outcome) =>
-            resolve(
-              outcome.kind === 'reply' && outcome.reply.$case === 'recordRange'
-                ? outcome.reply.value
-                : undefined,
-            ),
-        ),
-    );
+  const { store } = replica;
   const owns = (replication: number, partition: PartitionId): boolean =>
     layout.placementFor(replication).isHome(partition, layout.self.id);
   const classOf = (recordKey: Uint8Array): number | undefined => layout.ownerClassOf(bucketNameOf(recordKey));
@@ -215,10 +168,6 @@ function movingOf(
       const partition = partitionOfKey(recordKey);
       return !owns(replication, partition) && layout.placementFor(replication).isHome(partition, peer);
     });
-  const reachable = {
-    isUp: (node: NodeId): boolean => peers.isUp(node),
-    latencyMs: (node: NodeId): number => peers.latencyMs(node),
-  };
   let raisedFor: ReadonlySet<PartitionId> | undefined;
   return {
     copy: async (missing, counts, isStopped) => {
@@ -227,32 +176,13 @@ function movingOf(
       // node writes afterwards gets a longer clock.
       if (raisedFor !== missing) await store.identity.epochs.raiseFloor();
       raisedFor = missing;
-      const sourcesOf = (partition: PartitionId): readonly NodeId[] => {
-        const owners = layout.classNumbers
-          .filter((replication) => layout.isComing(replication, partition, layout.self.id))
+      const { id: self } = layout.self;
+      const ownersOf = (partition: PartitionId): readonly (readonly NodeId[])[] =>
+        layout.classNumbers
+          .filter((replication) => layout.isComing(replication, partition, self))
           .map((replication) => layout.placementFor(replication).homes(partition));
-        return copySources(owners, reachable, partition);
-      };
-      const treeOf = (partition: PartitionId, recordKey: Uint8Array) => {
-        const tree = trees.treesOf(partition)?.[trees.replications.indexOf(classOf(recordKey) ?? 0)];
-        return tree && { tree, leaf: leafOf(keyHash64(recordKey), layout.partitions) };
-      };
-      const queue: CopiedRecordsDependencies['queue'] = (recordKey, record, isNew) =>
-        records.queueMerge(recordKey, record, { sync: false, restoreDamaged: true, unread: true, isNew });
-      const queueNew: CopiedRecordsDependencies['queueNew'] = (recordKey, record) =>
-        records.queueNew(recordKey, record);
-      const copiedOf = (partition: PartitionId): CopiedRecords =>
-        new CopiedRecords({ treeOf, queue, queueNew }, partition);
-      // The trees of a partition are made by reading it. If that happened after the copy, all that was copied would have to be
-      // read again.
-      const prepare = async (partition: PartitionId): Promise<void> => {
-        if (trees.treesOf(partition) === undefined) await trees.rebuild(partition);
-      };
-      return await copyPartitions(
-        { prepare, readRange, copiedOf, sourcesOf, throttle, nextTurn, isStopped },
-        missing,
-        counts,
-      );
+      const isServing = layout.map.present.members.some(({ id }) => id === self);
+      return await copyPartitions({ missing, counts, ownersOf, isServing, isStopped });
     },
     compare: async (peer, replication, isStopped): Promise<ComparisonEnd> => {
       const how = {

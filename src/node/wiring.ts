@@ -15,6 +15,7 @@ import { HotSpots } from '../core/traffic/hot-spots.ts';
 import { crc32 } from '../env/crc32.ts';
 import { digest64 } from '../env/xxhash.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import type { StoreRefill } from '../linearizable/store-refill.ts';
 import type { Peers } from '../membership/peers.ts';
 import { type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
@@ -34,14 +35,12 @@ import { wireDroppedBuckets } from './wire-dropped-buckets.ts';
 import { awaitHints, keepHints, replayHints } from './wire-hints.ts';
 import { wireKeyValue } from './wire-key-value.ts';
 import { type LinearizableParts, linearizableCalls, wireLinearizable } from './wire-linearizable.ts';
+import { partitionCopyCalls, wirePartitionCopy } from './wire-partition-copy.ts';
 import { wirePeers } from './wire-peers.ts';
-import {
-  type ReconfigurationParts,
-  reconfigurationCalls,
-  wireReconfiguration,
-} from './wire-reconfiguration.ts';
+import { type ReconfigurationParts, wireReconfiguration } from './wire-reconfiguration.ts';
 import { type ReplicaParts, wireReplica } from './wire-replica.ts';
 import { wireScan } from './wire-scan.ts';
+import { wireStoreRefill } from './wire-store-refill.ts';
 import { type Tombstones, wireTombstones } from './wire-tombstones.ts';
 import { wireChangeFeed, wireWatches } from './wire-watch.ts';
 
@@ -57,6 +56,7 @@ export interface NodeParts
   readonly peers: Peers;
   readonly replay: HintReplay;
   readonly droppedBuckets: DroppedBuckets;
+  readonly storeRefill: StoreRefill;
   readonly tombstones: Tombstones;
   readonly coordinator: Coordinator;
   readonly keyValue: KeyValueService;
@@ -110,9 +110,14 @@ export async function wireNode(
     config,
   );
   const replay = replayHints(foundation, { hints: replica.store.hints, peers, local, coordinator }, config);
+  const copyPartitions = wirePartitionCopy(foundation, { replica, peers }, config);
+  const storeRefill = await wireStoreRefill(foundation, replica, {
+    copyPartitions,
+    comparing: () => antiEntropy,
+  });
   const agreeing = wireLinearizable(
     foundation,
-    { replica, peers },
+    { replica, peers, storeRefill },
     { startedAtMicros, heartbeatMs: config.heartbeat.intervalMs, graceMs: config.tombstones.graceMs },
   );
   linearizable = agreeing;
@@ -124,7 +129,8 @@ export async function wireNode(
   };
   const changes = wireChangeFeed(foundation, replica, config);
   const { onEqual } = changes;
-  const antiEntropy = wireAntiEntropy(foundation, { replica, peers, coordinator: repairs, onEqual }, config);
+  const comparing = { replica, peers, storeRefill, coordinator: repairs, onEqual };
+  const antiEntropy: AntiEntropyParts = wireAntiEntropy(foundation, comparing, config);
   const space = config.storage.engine === 'memory' ? undefined : new DiskSpace(config.storage.path);
   const droppedBuckets = wireDroppedBuckets(foundation, replica, config);
   follow = wireReconfiguration(foundation, {
@@ -132,6 +138,7 @@ export async function wireNode(
     replica,
     peers,
     antiEntropy: antiEntropy.antiEntropy,
+    copyPartitions,
     hints: awaitHints(foundation, { hints: replica.store.hints, replay }),
     diskFree: () => space?.last?.free ?? 0,
     isLevel: () => antiEntropy.levelStore.isLevel,
@@ -153,16 +160,12 @@ export async function wireNode(
     ...watchCalls,
     ...replicaCalls(replica.records),
     ...hints.calls,
-    ...answerComparisons(layout, replica, () => changes.feed.writtenPlace),
-    ...reconfigurationCalls(foundation, replica, follow),
-    ...linearizableCalls(foundation, replica, agreeing, keyValue),
+    ...answerComparisons(layout, replica, storeRefill, () => changes.feed.writtenPlace),
+    ...follow.reconfiguration.calls,
+    ...partitionCopyCalls(foundation, replica),
+    ...linearizableCalls(foundation, replica, { ...agreeing, storeRefill }, keyValue),
     ...scanCalls,
-    forwarded: ({ operation }, { deadlineMs, placedBy }) =>
-      keyValue.executeOperation(operation, deadlineMs - env.clock.monotonicMs(), placedBy).then(
-        (value): ReplyBody => ({ $case: 'operationResult', value }),
-        // The bytes are no operation, and nothing was done. Every other failure is part of a result.
-        (error: unknown) => replicaError(ReplicaError_Kind.KIND_INVALID, String(error)),
-      ),
+    forwarded: forwardedCall(foundation, keyValue),
   };
   return {
     ...foundation,
@@ -172,6 +175,7 @@ export async function wireNode(
     ...agreeing,
     scans,
     droppedBuckets,
+    storeRefill,
     startedAtMicros,
     peers,
     replay,
@@ -184,6 +188,16 @@ export async function wireNode(
     peerCalls,
     reportIncident,
   };
+}
+
+/** Carries out an operation that another node has passed on. */
+function forwardedCall({ env }: Foundation, keyValue: KeyValueService): PeerCallHandlers['forwarded'] {
+  return ({ operation }, { deadlineMs, placedBy }) =>
+    keyValue.executeOperation(operation, deadlineMs - env.clock.monotonicMs(), placedBy).then(
+      (value): ReplyBody => ({ $case: 'operationResult', value }),
+      // The bytes are no operation, and nothing was done. Every other failure is part of a result.
+      (error: unknown) => replicaError(ReplicaError_Kind.KIND_INVALID, String(error)),
+    );
 }
 
 /** Logs the error of a request that failed unexpectedly. Returns the id that the client is told. */

@@ -27,8 +27,8 @@ export interface PartitionCopyDependencies {
   /** Owners of the partition that can be asked, the fastest first. */
   readonly sourcesOf: (partition: PartitionId) => readonly NodeId[];
   readonly throttle: Throttle;
-  /** Resolves in the next turn of the event loop. */
-  readonly nextTurn: () => Promise<void>;
+  /** Resolves in a later turn of the event loop, in which so many records may be stored. */
+  readonly nextTurn: (records: number) => Promise<void>;
   /** Called between steps. True ends the copying early. */
   readonly isStopped: () => boolean;
 }
@@ -50,8 +50,8 @@ const lanes = 32;
  */
 const recordsPerTurn = 128;
 /**
- * This many copied records cost as much as one key of a tree that is read. Clusters grow because they are busy, so they copy at
- * the lowest rate. With this factor that is 30,000 records a second, which take a third of a processor.
+ * This many copied records cost as much as one key of a tree that is read. Clusters grow because they are busy, so even the
+ * lowest rate of the throttle must not hold up the pace of copy-pace.ts. With this factor it is 30,000 records a second.
  */
 const recordsPerToken = 3;
 const nothing = new Uint8Array(0);
@@ -115,7 +115,7 @@ function turnsOf({ nextTurn }: Pick<PartitionCopyDependencies, 'nextTurn'>): (co
   let room = 0;
   let turn: Promise<void> | undefined;
   const newTurn = (): Promise<void> => {
-    turn ??= nextTurn().then(() => {
+    turn ??= nextTurn(recordsPerTurn).then(() => {
       room = recordsPerTurn;
       turn = undefined;
     });

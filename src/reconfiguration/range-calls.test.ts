@@ -20,7 +20,7 @@ test('a range comes in parts, without damaged records and without keys that stay
       // Blocks end anywhere.
       for (let at = 0; at < entries.length; at += 4) yield [{ entries: entries.slice(at, at + 4) }];
     },
-    isComing: (node, key) => node === nodeId('n4') && Buffer.from(key).toString() !== 'key-5',
+    isWanted: (node, key) => node === nodeId('n4') && Buffer.from(key).toString() !== 'key-5',
   });
   const got: string[] = [];
   for (let after = ask.after, more = true; more; ) {
@@ -43,7 +43,7 @@ test('few ranges are read at the same time, and a disk that fails holds up none 
       if (partition === 1) throw new Error('the disk');
       yield [{ entries: [[Buffer.from('key'), { kind: 'found', record: Buffer.from('record') }]] }];
     },
-    isComing: () => true,
+    isWanted: () => true,
   });
   const answers = await Promise.allSettled(
     Array.from({ length: 20 }, async (_, at) => await readRange({ ...ask, partition: at % 2 }, caller)),

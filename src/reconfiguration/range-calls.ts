@@ -1,4 +1,4 @@
-/** Sends the records of a partition to a node that will own them. This is the answering side of partition-copy.ts. */
+/** Sends the records of a partition to a node that is to hold them. This is the answering side of partition-copy.ts. */
 
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { RangeEntry } from '../gen/kindred/peer/v1/peer.ts';
@@ -13,8 +13,8 @@ export interface RangeCallsDependencies {
     partition: PartitionId,
     from: Uint8Array,
   ) => AsyncIterable<readonly { readonly entries: readonly StoredEntry[] }[]>;
-  /** Whether the node gets the key in the change that is under way. */
-  readonly isComing: (node: NodeId, recordKey: Uint8Array, partition: PartitionId) => boolean;
+  /** Whether the node gets the key in the change that is under way, or has lost it with its store. */
+  readonly isWanted: (node: NodeId, recordKey: Uint8Array, partition: PartitionId) => boolean;
 }
 
 type StoredEntry = readonly [
@@ -31,7 +31,7 @@ const readsMax = 2;
 /** The handler of `readRange`. */
 export function rangeCalls({
   blocks: blocksOf,
-  isComing,
+  isWanted,
 }: RangeCallsDependencies): Required<Pick<PeerCallHandlers, 'readRange'>> {
   let reads = 0;
   const waiting: (() => void)[] = [];
@@ -58,7 +58,7 @@ export function rangeCalls({
       for (const [key, stored] of blocks.flatMap((block) => block.entries)) {
         if (bytes >= limit) return { entries, more: true };
         // A damaged record is repaired by a comparison, which asks all owners.
-        if (stored.kind !== 'found' || !isComing(node as NodeId, key, partition)) continue;
+        if (stored.kind !== 'found' || !isWanted(node as NodeId, key, partition)) continue;
         entries.push({ key, record: stored.record });
         bytes += key.length + stored.record.length;
       }

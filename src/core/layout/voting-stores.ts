@@ -29,6 +29,16 @@ function copiesOfLinearizable({ present, change }: Buckets): readonly number[] {
   );
 }
 
+/** Whether the map names a new store of the node that has no vote yet. `store`: it has to be this one. */
+export function isAwaitingVote(
+  { voters }: Pick<ClusterMap, 'voters'>,
+  node: NodeId,
+  store?: number,
+): boolean {
+  const next = voters?.find((voter) => voter.node === node)?.next;
+  return next !== undefined && (store === undefined || next === store);
+}
+
 export interface KnownStores {
   /** The replica id of a member's present store. `undefined`: the member is down, and it is not known. */
   readonly storeOf: (node: NodeId) => number | undefined;

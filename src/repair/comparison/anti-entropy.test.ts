@@ -130,7 +130,7 @@ test('every peer that is up has its turn again and again, one at a time, and nob
   expect(rounds.map(({ lastOutcome }) => lastOutcome)).toEqual([compares, undefined, compares]);
 
   // Stopped, it begins nothing more.
-  antiEntropy.peerIsBack(nodeId('b'));
+  antiEntropy.compareSoon(nodeId('b'));
   antiEntropy.start();
   expect(timers()).toBe(idle);
 });
@@ -161,7 +161,7 @@ test('a peer that comes back does not wait for its next turn', async () => {
   antiEntropy.start();
   down.delete('c');
   const before = performance.now();
-  antiEntropy.peerIsBack(nodeId('c'));
+  antiEntropy.compareSoon(nodeId('c'));
   await until(async () => compared.some(({ peer }) => peer === 'c'), intervalMs);
   // Looked for ten times an interval, and a tenth of it for jitter.
   expect(performance.now() - before).toBeLessThan(intervalMs / 2);
@@ -334,7 +334,7 @@ test('it follows the members of a new map, and begins anew soon what the change 
   ]);
   expect(new Set(antiEntropy.pairs().map(({ peer }) => peer))).toEqual(new Set(['b', 'c']));
   // The other one has not heard of the map yet.
-  antiEntropy.peerIsBack(b.id);
+  antiEntropy.compareSoon(b.id);
   await until(async () => compared.some(({ outcome }) => outcome.kind === 'failed'));
   b.mapNumber = 2;
   await until(async () => ended.some(({ peer, mapNumber }) => peer === b.id && mapNumber === 2), 3_000);

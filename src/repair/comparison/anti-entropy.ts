@@ -207,8 +207,8 @@ export class AntiEntropy {
     await this.#turn;
   }
 
-  /** Compares with a peer that has come back as soon as possible, because it missed what was written while it was unreachable. */
-  peerIsBack(node: NodeId): void {
+  /** Brings the comparison with a peer forward: for example, it has come back, and missed what was written meanwhile. */
+  compareSoon(node: NodeId): void {
     const peer = this.#peers.find((each) => each.node === node);
     // A little later, and not for all peers at the same moment. Hints come first, because they know which keys are affected.
     const dueMs = this.#randomlyMs(soonPart);

@@ -14,6 +14,8 @@ import type { LeafEntry } from './leaf-listing.ts';
 
 export interface ComparisonCallsDependencies {
   readonly trees: Pick<ComparedTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
+  /** Whether this node copies its records in blocks now, which costs less than a comparison. Default: no. */
+  readonly isFilling?: () => boolean;
   /** Brings everything that was written so far to stable storage, then stores a greater time mark, and resolves with that. */
   readonly settle: () => Promise<number>;
   /** What the caller has to know about deletions that were collected here: see tombstones/collection-handover.ts. */
@@ -36,6 +38,7 @@ const nothing = new Uint8Array(0);
 /** The handlers of the calls that a comparison consists of. */
 export function comparisonCalls({
   trees,
+  isFilling,
   settle,
   historyFor,
   promisesFor,
@@ -44,7 +47,8 @@ export function comparisonCalls({
 }: ComparisonCallsDependencies): Pick<PeerCallHandlers, 'readTree' | 'listLeaf' | 'endComparison'> {
   return {
     readTree: ({ replication, level, parents, changing }, { node }) => {
-      if (!trees.ready(replication)) return { $case: 'treeHashes', value: { ready: false, hashes: nothing } };
+      if (!trees.ready(replication) || isFilling?.() === true)
+        return { $case: 'treeHashes', value: { ready: false, hashes: nothing } };
       // Read before the trees are.
       const place = level === 0 ? logPlace?.() : undefined;
       const hashes =
