@@ -24,6 +24,15 @@ test.each<[string, CallOutcome, AskedAnswer]>([
   expect(answers).toEqual([learned]);
 });
 
+test.each([{ partition: 8 }, { replication: 2 ** 31 }])('no promise is made for %o', (place) => {
+  const never = (): never => expect.unreachable();
+  const records = { promise: never, answer: never };
+  const { askOwner } = ownerCalls({ records, store: 2, placeOf: never, partitions: 8 });
+  const asked = { step: AskOwner_Step.STEP_PROMISE, store: 2, round: 5, leaderStore: 1, ...place };
+  const context = { node: 'n1', deadlineMs: 100, placedBy: 1 };
+  expect(() => askOwner(AskOwner.fromJSON(asked), context)).toThrow(/a promise needs/);
+});
+
 test('a store that abstains promises nothing', () => {
   const never = (): never => expect.unreachable();
   const records = { promise: never, answer: never };

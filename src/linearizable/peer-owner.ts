@@ -2,6 +2,7 @@
 
 import { MalformedError } from '../core/binary.ts';
 import type { PartitionId } from '../core/identity.ts';
+import { copiesMax } from '../core/layout/owner-class.ts';
 import type { OwnerQuestion, OwnerReply, PromiseQuestion } from '../core/linearizable/owner-question.ts';
 import type { Leader } from '../core/linearizable/partition-promise.ts';
 import {
@@ -123,7 +124,7 @@ export interface OwnerCallsDependencies {
   readonly records: OwnRecords;
   /** The replica id of this node's store. */
   readonly store: number;
-  /** Whether the store answers like one that was not meant: see store-refill.ts. Default: no. */
+  /** Whether the store answers `other-store` to all leaders, so that it promises nothing: see store-refill.ts. Default: no. */
   readonly abstains?: () => boolean;
   /** Where a key is placed. Throws MalformedError for a key that is in no linearizable bucket. */
   readonly placeOf: (recordKey: Uint8Array) => AskedOwner['key'];
@@ -146,7 +147,9 @@ export function ownerCalls(deps: OwnerCallsDependencies): Required<Pick<PeerCall
   const { records, placeOf } = deps;
   return {
     askOwner: (call) => {
-      if (call.store !== deps.store || deps.abstains?.() === true) return wired({ kind: 'other-store' });
+      const isReader = call.step === AskOwner_Step.STEP_SHOW && call.round === 0;
+      if (call.store !== deps.store || (!isReader && deps.abstains?.() === true))
+        return wired({ kind: 'other-store' });
       const question = questionOf(call, deps.partitions);
       const { outcome, stored } =
         question.kind === 'promise'
@@ -166,7 +169,7 @@ function questionOf(call: AskOwner, partitions: number): OwnerQuestion | Promise
   switch (step) {
     case AskOwner_Step.STEP_PROMISE: {
       const leader = leaderOf(call);
-      if (leader === undefined || round === 0 || call.partition >= partitions)
+      if (leader === undefined || round === 0 || call.partition >= partitions || call.replication > copiesMax)
         throw new MalformedError('a promise needs a round, a leader and a partition');
       return { kind: 'promise', round, leader };
     }

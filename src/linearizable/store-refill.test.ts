@@ -5,7 +5,7 @@ import { StoreRefill } from './store-refill.ts';
 
 function refilling(isEmpty: boolean) {
   const env = new FakeEnv();
-  const copied = Promise.withResolvers<void>();
+  const copied = Promise.withResolvers<boolean>();
   const seen = {
     isAwaitingVote: false,
     copies: [] as (() => boolean)[],
@@ -47,7 +47,7 @@ test('an empty store holds back from the map on that names it, copies once, and 
   follow(true);
   await pass(5_000);
   expect([seen.copies.length, seen.compared]).toEqual([1, []]);
-  copied.resolve();
+  copied.resolve(true);
   await pass(0);
   expect([refill.isCopying, seen.compared]).toEqual([false, ['n2']]);
   follow(false);
@@ -70,6 +70,14 @@ test('a copy that fails is reported, and leaves the rest to comparisons', async 
   expect([refill.isCopying, seen.errors, seen.compared]).toEqual([false, [new Error('a record')], ['n2']]);
 });
 
+test('a copy that is not complete is tried again, but not for ever', async () => {
+  const { refill, seen, copied, pass, follow } = refilling(true);
+  follow(true);
+  copied.resolve(false);
+  for (let turn = 0; turn < 20; turn++) await pass(500);
+  expect([refill.isCopying, seen.copies.length]).toEqual([false, 8]);
+});
+
 test('a stop ends the copying, and waits for it', async () => {
   const { refill, seen, copied, pass, follow } = refilling(true);
   follow(true);
@@ -80,6 +88,6 @@ test('a stop ends the copying, and waits for it', async () => {
   });
   await pass(0);
   expect([seen.copies[0]?.(), hasEnded]).toEqual([true, false]);
-  copied.resolve();
+  copied.resolve(false);
   await stopped;
 });

@@ -15,8 +15,8 @@ export interface StoreRefillDependencies {
   readonly env: Pick<Env, 'timers'>;
   /** Whether the present map names this store as the successor of a lost one. */
   readonly isAwaitingVote: () => boolean;
-  /** Copies the linearizable keys that this node owns, as far as other owners answer. */
-  readonly copy: (isStopped: () => boolean) => Promise<void>;
+  /** Copies the linearizable keys that this node owns, or goes on with that. Resolves with whether all are there. */
+  readonly copy: (isStopped: () => boolean) => Promise<boolean>;
   /** The nodes with which a comparison is still needed. */
   readonly uncompared: () => readonly NodeId[];
   readonly compareSoon: (node: NodeId) => void;
@@ -25,10 +25,13 @@ export interface StoreRefillDependencies {
 
 /** How often comparisons that are still needed are brought forward. */
 const compareEveryMs = 1_000;
+/** A new map or a broken connection ends an attempt to copy. An owner that stays away must not keep the store from voting. */
+const attemptsMax = 8;
+const retryMs = 500;
 
 export class StoreRefill {
   readonly #deps: StoreRefillDependencies;
-  /** Whether the store was empty at the start, and its one attempt to copy has not ended. */
+  /** Whether the store was empty at the start, and its attempts to copy have not ended. */
   #isCopyDue: boolean;
   #copying: Promise<void> | undefined;
   #timer: Timer | undefined;
@@ -66,12 +69,19 @@ export class StoreRefill {
   }
 
   async #copy(): Promise<void> {
-    const { env, copy, isAwaitingVote, onError } = this.#deps;
-    // Clients wait until everything that follows the map has been told.
-    await new Promise<void>((resolve) => env.timers.endOfTick(resolve));
-    await copy(() => this.#state === 'stopped' || !isAwaitingVote()).catch(onError);
+    await this.#attempts().catch(this.#deps.onError);
     this.#isCopyDue = false;
     this.#compareSoon();
+  }
+
+  async #attempts(): Promise<void> {
+    const { env, copy, isAwaitingVote } = this.#deps;
+    const isStopped = (): boolean => this.#state === 'stopped' || !isAwaitingVote();
+    for (let attempt = 0; attempt < attemptsMax && !isStopped(); attempt++) {
+      // Even the first one waits, because clients wait until everything that follows the map has been told.
+      await new Promise<void>((resolve) => env.timers.after(attempt === 0 ? 0 : retryMs, resolve));
+      if (isStopped() || (await copy(isStopped))) return;
+    }
   }
 
   #compareSoon(): void {

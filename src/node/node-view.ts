@@ -88,12 +88,7 @@ function alarmsOf(parts: NodeParts, config: Config, unreadyReason: string | unde
     );
   }
   if (isAwaitingVote(parts.layout.map, parts.layout.self.id)) {
-    const waitsFor = parts.storeRefill.isCopying
-      ? 'copies them'
-      : 'waits to be compared with all other owners';
-    alarms.push(
-      `this node's new store has no vote on linearizable keys yet: it ${waitsFor}. Keep the other nodes up`,
-    );
+    alarms.push(`this node's new store has no vote on linearizable keys yet: ${reasonWithoutVote(parts)}`);
   }
   const { overdue } = parts.tombstones.collection.counters;
   if (overdue > 0) {
@@ -102,6 +97,14 @@ function alarmsOf(parts: NodeParts, config: Config, unreadyReason: string | unde
     );
   }
   return [...alarms, ...(parts.security?.certificates.alarms ?? []), ...comparisonAlarms(parts, config)];
+}
+
+function reasonWithoutVote({ storeRefill, levelStore }: NodeParts): string {
+  if (storeRefill.isCopying) return 'it copies them';
+  const { uncompared, isLevel } = levelStore;
+  if (uncompared.length > 0) return `it has to be compared with ${uncompared.join(', ')}`;
+  if (isLevel) return 'it waits for the next cluster map';
+  return 'most owners of some keys have lost their stores; kindred cluster recover accepts that';
 }
 
 /** An alarm is raised when hints fill more than this part of their bound. */

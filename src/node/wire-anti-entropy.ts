@@ -3,6 +3,7 @@
 import type { SampledStore } from '../api/divergence.ts';
 import type { Config } from '../config/config.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
+import { MalformedError } from '../core/binary.ts';
 import { nodeId, type PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { isAwaitingVote } from '../core/layout/voting-stores.ts';
@@ -119,6 +120,8 @@ export function wireAntiEntropy(
       takeHistory: (history) => judged.handover.take(history),
       takePromises: async (replication, promises) => {
         for (const { partition, round, floor, ...leader } of promises) {
+          if (partition >= layout.partitions)
+            throw new MalformedError(`a promise for partition ${partition}`);
           const place = { replication, partition: partition as PartitionId };
           await agreed.learn(place, { round, floor, leader: leaderOf(leader) });
         }

@@ -2,6 +2,7 @@
 
 import type { Config } from '../config/config.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import { keyRanges } from '../core/layout/bucket-ranges.ts';
 import { copySources } from '../core/layout/copy-sources.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { isAwaitingVote } from '../core/layout/voting-stores.ts';
@@ -23,7 +24,7 @@ export interface WantedCopy {
   /** For each class of buckets that is wanted of a partition, the nodes that hold it. */
   readonly ownersOf: (partition: PartitionId) => readonly (readonly NodeId[])[];
   /** See `CopyPaceOptions`. */
-  readonly isServing: boolean;
+  readonly isUrgent: boolean;
   readonly isStopped: () => boolean;
 }
 
@@ -34,8 +35,6 @@ export type CopyPartitions = (wanted: WantedCopy) => Promise<boolean>;
 const rangeBytes = 64 * 1024;
 /** About this many records are in one answer. */
 const recordsOfRange = 256;
-/** Record keys begin with the name of a bucket, which is ASCII, so all of them come before this. */
-const behindRecordKeys = Uint8Array.of(0x80);
 const rangeTimeoutMs = 10_000;
 
 export function wirePartitionCopy(
@@ -70,9 +69,9 @@ export function wirePartitionCopy(
   const prepare = async (partition: PartitionId): Promise<void> => {
     if (trees.treesOf(partition) === undefined) await trees.rebuild(partition);
   };
-  return ({ missing, counts, ownersOf, isServing, isStopped }) => {
+  return ({ missing, counts, ownersOf, isUrgent, isStopped }) => {
     const clientCalls = (): number => peers.clientCallsServed;
-    const pace = new CopyPace({ env, clientCalls, isStopped }, { keysPerSecond, isServing });
+    const pace = new CopyPace({ env, clientCalls, isStopped }, { keysPerSecond, isUrgent });
     return copyPartitions(
       {
         prepare,
@@ -94,19 +93,21 @@ export function partitionCopyCalls(
   { layout }: Foundation,
   { store }: ReplicaParts,
 ): Required<Pick<PeerCallHandlers, 'readRange'>> {
+  const isWanted = (node: NodeId, bucket: string, partition: PartitionId): boolean => {
+    const ownerClass = layout.ownerClassOf(bucket);
+    if (ownerClass === undefined) return false;
+    if (layout.isComing(ownerClass, partition, node)) return true;
+    return (
+      layout.buckets.get(bucket)?.conflictPolicy === 'linearizable' &&
+      isAwaitingVote(layout.map, node) &&
+      layout.placementFor(ownerClass).isHome(partition, node)
+    );
+  };
   return rangeCalls({
-    blocks: (partition, from) =>
-      store.records.blocksWithin([partition], { from, to: behindRecordKeys }, recordsOfRange),
-    isWanted: (node, recordKey, partition) => {
-      const name = bucketNameOf(recordKey);
-      const ownerClass = layout.ownerClassOf(name);
-      if (ownerClass === undefined) return false;
-      if (layout.isComing(ownerClass, partition, node)) return true;
-      return (
-        layout.buckets.get(name)?.conflictPolicy === 'linearizable' &&
-        isAwaitingVote(layout.map, node) &&
-        layout.placementFor(ownerClass).isHome(partition, node)
-      );
+    async *blocks(partition, from, node) {
+      const ranges = keyRanges(layout.buckets.keys(), (bucket) => isWanted(node, bucket, partition), from);
+      for (const range of ranges) yield* store.records.blocksWithin([partition], range, recordsOfRange);
     },
+    isWanted: (node, recordKey, partition) => isWanted(node, bucketNameOf(recordKey), partition),
   });
 }

@@ -181,8 +181,8 @@ function movingOf(
         layout.classNumbers
           .filter((replication) => layout.isComing(replication, partition, self))
           .map((replication) => layout.placementFor(replication).homes(partition));
-      const isServing = layout.map.present.members.some(({ id }) => id === self);
-      return await copyPartitions({ missing, counts, ownersOf, isServing, isStopped });
+      const isUrgent = !layout.map.present.members.some(({ id }) => id === self);
+      return await copyPartitions({ missing, counts, ownersOf, isUrgent, isStopped });
     },
     compare: async (peer, replication, isStopped): Promise<ComparisonEnd> => {
       const how = {

@@ -16,24 +16,28 @@ export async function wireStoreRefill(
   parts: { readonly copyPartitions: CopyPartitions; readonly comparing: () => AntiEntropyParts },
 ): Promise<StoreRefill> {
   const { id: self } = layout.self;
-  const copy = async (isStopped: () => boolean): Promise<void> => {
+  const counts = { partitionsDone: 0, records: 0, bytes: 0 };
+  /** The partitions that earlier attempts have left. */
+  let missing: Set<PartitionId> | undefined;
+  const copy = async (isEnded: () => boolean): Promise<boolean> => {
+    const { version } = layout;
     const agreed = [...layout.buckets.values()].filter((bucket) => bucket.conflictPolicy === 'linearizable');
     const placements = [...new Set(agreed.map(({ replication }) => replication))].map(layout.placementFor);
     const ownersOf = (partition: PartitionId): readonly (readonly NodeId[])[] =>
       placements
         .filter((placement) => placement.isHome(partition, self))
-        .map((placement) => placement.homes(partition).filter((node) => !isAwaitingVote(layout.map, node)));
-    const missing = new Set(placements.flatMap((placement) => placement.ownedPartitions(self)));
-    const counts = { partitionsDone: 0, records: 0, bytes: 0 };
+        .map((placement) => placement.homes(partition).filter((node) => !isAwaitingVote(layout.map, node)))
+        .filter((owners) => owners.length > 0);
+    const owned = placements.flatMap((placement) => placement.ownedPartitions(self));
+    missing = new Set([...(missing ?? owned)].filter((partition) => ownersOf(partition).length > 0));
     log.info(
       { partitions: missing.size },
       'this store replaces a lost one, and copies its linearizable keys',
     );
-    await parts.copyPartitions({ missing, counts, ownersOf, isServing: false, isStopped });
-    log.info(
-      { ...counts, partitionsLeft: missing.size },
-      `copied ${counts.records} linearizable keys; the store votes once it was compared with the other owners`,
-    );
+    const isStopped = (): boolean => isEnded() || layout.newest !== version;
+    const isDone = await parts.copyPartitions({ missing, counts, ownersOf, isUrgent: true, isStopped });
+    log.info({ ...counts, partitionsLeft: missing.size }, `copied ${counts.records} linearizable keys`);
+    return isDone;
   };
   const refill = new StoreRefill(
     {

@@ -17,14 +17,14 @@ export interface CopyPaceDependencies {
 export interface CopyPaceOptions {
   /** See `background.keys_per_second`. */
   readonly keysPerSecond: number;
-  /** Whether clients wait for this node. They do not wait for one that joins. */
-  readonly isServing: boolean;
+  /** Whether the node lacks all of its keys: it joins, or has lost its store. No quorum waits for it then. */
+  readonly isUrgent: boolean;
 }
 
 /** Records a second in units of `keysPerSecond`. With the default, a million records reach a new node in 45 s. */
-const joiningFactor = 2.2;
+const urgentFactor = 2.2;
 /** When a node leaves, all others copy at the same time, and each of them gets only a part. */
-const servingFactor = 0.7;
+const usualFactor = 0.7;
 /** With fewer calls a second the cluster counts as idle. Nodes make some for themselves, such as asking how far a change is. */
 const callsPerSecondIdle = 50;
 /** Calls are counted for this long. A wait also notices within this time that it has ended. */
@@ -37,10 +37,10 @@ export class CopyPace {
   /** Until the first count is known, clients get the benefit of the doubt. */
   #hasClients = true;
 
-  constructor(dependencies: CopyPaceDependencies, { keysPerSecond, isServing }: CopyPaceOptions) {
+  constructor(dependencies: CopyPaceDependencies, { keysPerSecond, isUrgent }: CopyPaceOptions) {
     this.#deps = dependencies;
     const atMs = dependencies.env.clock.monotonicMs();
-    const ratePerSecond = keysPerSecond * (isServing ? servingFactor : joiningFactor);
+    const ratePerSecond = keysPerSecond * (isUrgent ? urgentFactor : usualFactor);
     this.#tokens = new TokenBucket({ ratePerSecond }, atMs);
     this.#look = { atMs, calls: dependencies.clientCalls() };
   }

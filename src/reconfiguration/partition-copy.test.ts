@@ -76,6 +76,13 @@ test('clients never wait for more than a few records, however many answers come 
   expect(Math.max(...copying.mergedInTurns)).toBeLessThanOrEqual(128);
 });
 
+test('records that wait for their turn are not stored after a stop, and their partition stays missing', async () => {
+  const copying = new Copying(10, 100);
+  expect(await copying.run({ isStopped: () => copying.stored.size > 0 })).toBe(false);
+  expect(copying.stored.size).toBe(100);
+  expect(copying.missing.size).toBe(10);
+});
+
 test('another owner takes the place of one that does not answer, and what none gives stays missing', async () => {
   const copying = new Copying(10, 5);
   copying.silent.add(n1);

@@ -51,7 +51,7 @@ const lanes = 32;
 const recordsPerTurn = 128;
 /**
  * This many copied records cost as much as one key of a tree that is read. Clusters grow because they are busy, so even the
- * lowest rate of the throttle must not hold up the pace of copy-pace.ts. With this factor it is 30,000 records a second.
+ * lowest rate of the throttle must not hold up the pace of copy-pace.ts. With this factor that rate is 30,000 records a second.
  */
 const recordsPerToken = 3;
 const nothing = new Uint8Array(0);
@@ -100,6 +100,7 @@ async function copyPartition(
       let bytes = 0;
       for (const { key, record } of entries) bytes += key.length + record.length;
       await copied.store(entries);
+      if (isStopped()) return false;
       counts.records += entries.length;
       counts.bytes += bytes;
       await throttle.take(entries.length / recordsPerToken, bytes);
@@ -111,7 +112,7 @@ async function copyPartition(
 }
 
 /** Lets all lanes together store a few records in each turn of the event loop. */
-function turnsOf({ nextTurn }: Pick<PartitionCopyDependencies, 'nextTurn'>): (copied: Copied) => Copied {
+function turnsOf({ nextTurn, isStopped }: PartitionCopyDependencies): (copied: Copied) => Copied {
   let room = 0;
   let turn: Promise<void> | undefined;
   const newTurn = (): Promise<void> => {
@@ -124,7 +125,9 @@ function turnsOf({ nextTurn }: Pick<PartitionCopyDependencies, 'nextTurn'>): (co
   return (copied) => ({
     async store(entries) {
       for (let from = 0; from < entries.length; ) {
-        while (room === 0) await newTurn();
+        while (room === 0 && !isStopped()) await newTurn();
+        // The records may have waited for long, and belong to a bucket that is gone.
+        if (isStopped()) return;
         const until = Math.min(entries.length, from + room);
         room -= until - from;
         await copied.store(entries.slice(from, until));

@@ -7,11 +7,13 @@ import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 export interface RangeCallsDependencies {
   /**
    * The records of a partition on the disk, in ascending order of keys, beginning with this key. They come in blocks, because
-   * waiting for each record would cost more than everything else here. Rejects with EngineError.
+   * waiting for each record would cost more than everything else here. Buckets that `node` does not want may be left out. Rejects
+   * with EngineError.
    */
   readonly blocks: (
     partition: PartitionId,
     from: Uint8Array,
+    node: NodeId,
   ) => AsyncIterable<readonly { readonly entries: readonly StoredEntry[] }[]>;
   /** Whether the node gets the key in the change that is under way, or has lost it with its store. */
   readonly isWanted: (node: NodeId, recordKey: Uint8Array, partition: PartitionId) => boolean;
@@ -54,7 +56,7 @@ export function rangeCalls({
   ): Promise<{ readonly entries: RangeEntry[]; readonly more: boolean }> => {
     const entries: RangeEntry[] = [];
     let bytes = 0;
-    for await (const blocks of blocksOf(partition, from)) {
+    for await (const blocks of blocksOf(partition, from, node as NodeId)) {
       for (const [key, stored] of blocks.flatMap((block) => block.entries)) {
         if (bytes >= limit) return { entries, more: true };
         // A damaged record is repaired by a comparison, which asks all owners.

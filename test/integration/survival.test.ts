@@ -7,6 +7,7 @@ import { longestGapMs } from '../support/availability-probe.ts';
 import { hints } from '../survival/absence.ts';
 import { atLeast, atMost, type Campaign, figureTable, shown } from '../survival/campaign.ts';
 import { crash } from '../survival/crash.ts';
+import { emptiedDisk } from '../survival/empty-disk.ts';
 import { histories } from '../survival/histories.ts';
 import { lock } from '../survival/lock.ts';
 import { MetricSamples } from '../survival/metric-samples.ts';
@@ -23,6 +24,7 @@ const small: readonly (readonly [Campaign, { readonly seconds: number; readonly 
   [oneKey, { seconds: 0, keys: 1_000 }],
   [upgrade, { seconds: 0, keys: 0 }],
   [histories, { seconds: 1, keys: 3 }],
+  [emptiedDisk, { seconds: 3, keys: 500 }],
   [lock, { seconds: 1, keys: 1 }],
 ];
 

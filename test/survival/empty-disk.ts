@@ -14,6 +14,9 @@ import { waitFor } from './survival-cluster.ts';
 const votesWithinSeconds = 60;
 const operationsPerSecond = 500;
 const answeredShareMin = 0.9;
+/** Of the keys that an average node owns. */
+const copiedShareMin = 0.8;
+const copies = 3;
 const sampledKeys = 500;
 const readWithinMs = 60_000;
 const { valueBytes } = plainLoad;
@@ -55,6 +58,7 @@ export const emptiedDisk: Campaign = {
     say(`${victim.id} votes; ${killed.id} is killed`);
     await killed.kill('SIGKILL');
     const gone = await countGone(reader, keys);
+    const copied = [...victim.log.matchAll(/copied (\d+) linearizable keys/g)].at(-1)?.[1] ?? 0;
     return [
       atLeast(
         'operations that were answered',
@@ -62,6 +66,7 @@ export const emptiedDisk: Campaign = {
         answeredShareMin * operationsPerSecond * seconds,
         '',
       ),
+      atLeast('keys that it copied in blocks', Number(copied), (copiedShareMin * keys * copies) / nodes, ''),
       atMost('time until the new store votes', ms / 1000, votesWithinSeconds, 's'),
       atMost('sampled keys that it owns and lacks then', lacking, 0, '', 0),
       atMost('sampled keys that are gone after another node was killed', gone, 0, '', 0),
