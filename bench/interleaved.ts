@@ -12,6 +12,8 @@ export interface LoadRow {
   /** Unique in its system. */
   readonly name: string;
   readonly spec: LoadSpec;
+  /** Whether each of its loads inserts keys that none before it has. Default: no. */
+  readonly hasNewKeys?: boolean;
 }
 
 export interface LoadRowResult {
@@ -41,7 +43,7 @@ export async function interleaved(
   for (const { row, cluster } of runs) await prime(row, cluster, options);
   for (let round = 1; round <= options.rounds; round++) {
     for (const { row, cluster, rounds } of runs) {
-      const figures = await load(cluster, row.spec, options);
+      const figures = await load(cluster, nextSpec(row), options);
       rounds.push(figures);
       tell(
         `round ${round} of ${options.rounds}: ${row.system} ${row.name}: ${Math.round(figures.perSecond).toLocaleString('en')}/s`,
@@ -49,6 +51,14 @@ export async function interleaved(
     }
   }
   return runs.map(({ row, rounds }) => ({ system: row.system, name: row.name, median: loadMedian(rounds) }));
+}
+
+/** More than one load inserts. */
+const newKeysPerLoad = 500_000;
+let loadsWithNewKeys = 0;
+
+function nextSpec({ spec, hasNewKeys = false }: LoadRow): LoadSpec {
+  return hasNewKeys ? { ...spec, newKeysFrom: spec.keys + newKeysPerLoad * loadsWithNewKeys++ } : spec;
 }
 
 /** How often it is loaded, and for how long. */
@@ -62,8 +72,7 @@ const primings: Readonly<Partial<Record<SystemName, Priming>>> = {
   kindred: { windowMs: 500, timesMax: 1 },
   'kindred-lsm': { windowMs: 500, timesMax: 1 },
   'kindred-btree': { windowMs: 500, timesMax: 1 },
-  // The nodes were warmed up with other buckets.
-  'kindred-linearizable': { windowMs: 4_000, timesMax: 5 },
+  'kindred-linearizable': { windowMs: 2_000, timesMax: 2 },
   bare: { windowMs: 500, timesMax: 1 },
   'bare-store': { windowMs: 500, timesMax: 1 },
   cassandra: { windowMs: 5_000, timesMax: 12 },
@@ -73,7 +82,8 @@ const fasterByAtLeast = 1.1;
 const primed = new WeakMap<Cluster, Set<string>>();
 
 /** Once for each kind of operation. */
-async function prime({ system, spec }: LoadRow, cluster: Cluster, { warmUpMs }: LoadTimes): Promise<void> {
+async function prime(row: LoadRow, cluster: Cluster, { warmUpMs }: LoadTimes): Promise<void> {
+  const { system, spec } = row;
   const priming = primings[system];
   if (priming === undefined) return;
   const { windowMs, timesMax } = priming;
@@ -85,7 +95,7 @@ async function prime({ system, spec }: LoadRow, cluster: Cluster, { warmUpMs }: 
   before.add(kind);
   let best = 0;
   for (let time = 1; time <= timesMax; time++) {
-    const { perSecond } = await load(cluster, spec, { warmUpMs, windowMs });
+    const { perSecond } = await load(cluster, nextSpec(row), { warmUpMs, windowMs });
     if (perSecond < best * fasterByAtLeast) return;
     best = perSecond;
   }

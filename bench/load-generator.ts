@@ -113,8 +113,8 @@ class LoadGenerator {
     this.#nextKind = kindChooser(job.mix, this.#random);
     this.#keys = keyChooser(job.mix.distribution, job.keys, this.#random);
     this.#perCall = job.target === 'etcd-txn' ? txnOperations : 1;
-    this.#nextNewKey = job.arrivals.kind === 'each-once' ? 0 : job.keys;
-    this.#insertedUpTo = job.keys;
+    this.#nextNewKey = job.arrivals.kind === 'each-once' ? 0 : (job.newKeysFrom ?? job.keys);
+    this.#insertedUpTo = job.newKeysFrom ?? job.keys;
   }
 
   async run(): Promise<LoadSamples> {

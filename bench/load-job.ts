@@ -62,6 +62,8 @@ export interface LoadJob {
   readonly bucket?: string;
   /** Calls go to the node that leads the key. Default: each connection has a node of its own, and that passes them on. */
   readonly toLeader?: boolean;
+  /** The number of the first key that is inserted. Default: `keys`, so every load inserts the same ones. */
+  readonly newKeysFrom?: number;
   /** Deadline of each call. */
   readonly timeoutMs?: number;
   /** Tells this share of the operations one by one: the slowest of those in the window. Default: none. */

@@ -112,10 +112,10 @@ export class Session {
   }
 
   /** Runs nodes of Kindred until V8 has compiled what is hot; not with `--quick`. Resolves to the same cluster. */
-  async warm(cluster: Cluster): Promise<Cluster> {
+  async warm(cluster: Cluster, bucket?: string): Promise<Cluster> {
     if (this.#quick) return cluster;
     tell('warming up: until an operation of Kindred takes no less CPU than before');
-    await warmUp(cluster, ({ cpuMicros = Number.NaN }) => tell(`  ${cpuMicros.toFixed(0)} us`));
+    await warmUp(cluster, ({ cpuMicros = Number.NaN }) => tell(`  ${cpuMicros.toFixed(0)} us`), bucket);
     return cluster;
   }
 
@@ -165,7 +165,7 @@ export class Session {
         return this.warm(await startKindred({ directory, engine: 'btree' }));
       case 'kindred-linearizable': {
         const buckets = [{ name: linearizableBucket, conflict_policy: 'linearizable' }];
-        return this.warm(await startKindred({ directory, engine: this.engine, buckets }));
+        return this.warm(await startKindred({ directory, engine: this.engine, buckets }), linearizableBucket);
       }
       case 'bare':
         return startNoOp({ directory: this.directory });

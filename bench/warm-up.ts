@@ -29,14 +29,19 @@ const cheaperShare = 0.95;
 /** Other work on the machine may hide one. */
 const turnsWithoutGain = 2;
 
-/** Resolves when the CPU time of an operation has stopped falling, after two minutes at most. Tells of each turn. */
-export async function warmUp(cluster: Cluster, onTurn: (figures: LoadFigures) => void): Promise<void> {
-  await fill(cluster, { ...plainLoad, target: 'kindred' });
+/** Resolves when the CPU time of an operation has stopped falling, after two minutes at most. Tells of each turn. `bucket`: a linearizable one, whose code is not that of the others. */
+export async function warmUp(
+  cluster: Cluster,
+  onTurn: (figures: LoadFigures) => void,
+  bucket?: string,
+): Promise<void> {
+  const where = bucket === undefined ? {} : { bucket };
+  await fill(cluster, { ...plainLoad, ...where, target: 'kindred' });
   let best = Number.POSITIVE_INFINITY;
   let without = 0;
   for (let turn = 0; turn < turnsMax && without < turnsWithoutGain; turn++) {
-    await load(cluster, pipelined, times);
-    const figures = await load(cluster, unary, times);
+    await load(cluster, { ...pipelined, ...where }, times);
+    const figures = await load(cluster, { ...unary, ...where }, times);
     onTurn(figures);
     // Without CPU times (not on Linux) what an operation takes says as much on a quiet machine.
     const cost = figures.cpuMicros ?? 1_000_000 / figures.perSecond;
