@@ -89,6 +89,71 @@ test.each<[string, AskedAnswer, string | undefined]>([
   expect(ends).toEqual([]);
 });
 
+test('a leader that is outbid while it reads a key names the new one', async () => {
+  const outbid: AskedAnswer = { kind: 'refused', round: 9, leader: { store: 2, process: 1 } };
+  const { coordinator } = leadingNode({ others: ({ kind }) => (kind === 'show' ? outbid : done) });
+  await expect(coordinator.carryOut({ ...put, passedOn })).rejects.toMatchObject({
+    leader: { node: 'n2', round: 9 },
+  });
+});
+
+test('a call that had little time and ran out of it does not cost the leader its place', async () => {
+  const asked: string[] = [];
+  const leader = { store: 2, process: 1 };
+  const { coordinator, env } = leadingNode({
+    others: () => ({ kind: 'refused', round: 9, leader }),
+    linkOf: (node) => ({
+      call: (body, _timeoutMs, answered) => {
+        if (body.$case === 'leadKey')
+          asked.push(`${node} ${body.value.replaces}${body.value.relay ? ' relay' : ''}`);
+        answered({ kind: 'timed-out', sent: true });
+      },
+    }),
+  });
+  for (const _ of [1, 2]) {
+    void coordinator.carryOut({ ...put, deadlineMs: env.clock.monotonicMs() + 20 }).catch(() => {});
+    for (let ms = 0; ms < 10; ms++) {
+      await new Promise((resolve) => setImmediate(resolve));
+      env.advance(1);
+    }
+  }
+  expect(asked).toEqual(['n2 0', 'n2 0']);
+});
+
+/** One other owner stands still. The other one has promised round 1 to a rival, and grants any later round. */
+async function afterTie(rivalStore: number) {
+  let asked = 0;
+  const { leaders, coordinator, env } = leadingNode({
+    others: (question) => {
+      if (++asked % 2 === 0) return undefined;
+      const isTie = question.kind === 'promise' && question.round === 1;
+      return isTie ? { kind: 'refused', round: 1, leader: { store: rivalStore, process: 1 } } : done;
+    },
+  });
+  const partition = leaders.of(coordinator.keyOf(put.recordKey, 3));
+  let first: unknown = 'still waiting';
+  void partition.ready(0).then((ready) => {
+    first = ready;
+  });
+  for (const ms of [0, 50]) {
+    env.advance(ms);
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+  return { first, partition, env };
+}
+
+test('of two owners that ask for the same round, the one with the smaller store takes the next soon', async () => {
+  expect((await afterTie(2)).first).toMatchObject({ round: 2, groups: [[1, 2, 3]] });
+});
+
+test('the other one holds back for a moment', async () => {
+  const { first, partition, env } = await afterTie(0);
+  expect(first).toEqual({ node: undefined, round: 1 });
+  expect(await partition.ready(1)).toEqual({ node: undefined, round: 1 });
+  env.advance(200);
+  expect(await partition.ready(1)).toMatchObject({ round: 2, groups: [[1, 2, 3]] });
+});
+
 test('where not all owners have heard of a touch, a read of what is newest shows it', async () => {
   const written = {
     ...absentSince(0),

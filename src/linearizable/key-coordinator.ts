@@ -45,6 +45,8 @@ export interface KeyCoordinatorDependencies extends QuorumReadParts {
 
 /** A leader that has been silent for this long counts as dead. */
 const silentMsMax = 1_000;
+/** A call that had less time than this may run out of it at a healthy leader, too. */
+const hurriedMsMax = 250;
 const pauseMsMax = 50;
 const nothing = new Uint8Array(0);
 
@@ -59,12 +61,12 @@ interface PassedOperation {
 type Led<Result> =
   | { readonly kind: 'led'; readonly result: Result }
   | { readonly kind: 'not-leading'; readonly leader: KnownLeader }
-  /** The node did nothing. */
-  | { readonly kind: 'refused' }
+  /** The node did nothing. `isHurried`: the time ran out, and that says nothing against the node. */
+  | { readonly kind: 'refused'; readonly isHurried?: boolean }
   /** The node did nothing, because it has another cluster map. */
   | { readonly kind: 'misplaced' }
   /** The node may have done what it was asked. */
-  | { readonly kind: 'lost' };
+  | { readonly kind: 'lost'; readonly isHurried?: boolean };
 
 type LedHere = Extract<Led<KeyResult>, { readonly kind: 'led' | 'not-leading' }>;
 
@@ -197,12 +199,12 @@ export class KeyCoordinator implements KeyOperations {
           this.#routes.named(key, route.node, led.leader);
           break;
         case 'refused':
-          this.#routes.failed(key, route);
+          if (!led.isHurried) this.#routes.failed(key, route);
           break;
         case 'misplaced':
           break;
         case 'lost':
-          this.#routes.failed(key, route);
+          if (!led.isHurried) this.#routes.failed(key, route);
           if (request.change !== undefined) throw this.#unknown(operation, 0);
       }
     }
@@ -232,6 +234,8 @@ export class KeyCoordinator implements KeyOperations {
       }
       // Too late: no leader can do anything for it.
       if (env.clock.monotonicMs() >= deadlineMs) throw this.#tooLate(operation);
+      const successor = partition.successorOf(lead);
+      if (successor !== undefined) return { kind: 'not-leading', leader: successor };
       const { round } = lead;
       // The records may be damaged, or the owners too busy. Another leader could do no more, and all other keys would change theirs.
       const isLeading = partition.present === lead && progress.hasReachedMajority;
@@ -282,7 +286,8 @@ export class KeyCoordinator implements KeyOperations {
       this.#silences.add(passed, sentMs + silentMsMax);
       const answered = (outcome: CallOutcome): void => {
         this.#silences.delete(passed);
-        const led = ledOf(outcome);
+        const isHurried = timeoutMs < hurriedMsMax || (this.#answeredMs.get(node) ?? 0) > sentMs;
+        const led = ledOf(outcome, isHurried);
         if (outcome.kind === 'reply') this.#answeredMs.set(node, env.clock.monotonicMs());
         if (led.kind === 'led' && !route.relay) this.#routes.led(key, node);
         resolve(led);
@@ -367,20 +372,22 @@ function storageFailed(error: unknown): never {
   throw new OperationError({ kind, outcome: 'not-applied', problem: error.message });
 }
 
-function ledOf(outcome: CallOutcome): Led<Uint8Array> {
+/** `isHurried`: see `Led`. */
+function ledOf(outcome: CallOutcome, isHurried: boolean): Led<Uint8Array> {
   switch (outcome.kind) {
     case 'not-sent':
       return { kind: 'refused' };
     case 'lost':
       return { kind: 'lost' };
     case 'timed-out':
-      return { kind: outcome.sent ? 'lost' : 'refused' };
+      return { kind: outcome.sent ? 'lost' : 'refused', isHurried };
     case 'reply': {
       const { reply } = outcome;
       if (reply.$case === 'keyLed') return ledAnswer(reply.value);
       if (reply.$case !== 'error') return { kind: 'lost' };
       const { kind } = reply.value;
       if (kind === ReplicaError_Kind.KIND_WRONG_LAYOUT) return { kind: 'misplaced' };
+      if (kind === ReplicaError_Kind.KIND_EXPIRED) return { kind: 'refused', isHurried };
       return { kind: kind === ReplicaError_Kind.KIND_STORAGE_FAILED ? 'lost' : 'refused' };
     }
   }

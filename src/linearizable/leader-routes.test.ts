@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fake-env.ts';
 import { type NodeId, nodeId, partitionId } from '../core/identity.ts';
-import { LeaderRoutes } from './leader-routes.ts';
+import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
 
 const [self, ...others] = ['n1', 'n2', 'n3'].map((id) => nodeId(id)) as [NodeId, NodeId, NodeId];
 const [n2, n3] = others as [NodeId, NodeId];
@@ -45,4 +45,42 @@ test('a node that cannot lead one partition is still asked for the others that i
   routes.named(place, self, { node: n2, round: 7 });
   routes.named({ ...place, partition: partitionId(2) }, n2, { node: undefined, round: 3 });
   expect(routes.to(place)).toEqual({ node: n2, replaces: 0, relay: false });
+});
+
+test('a node that could not lead is asked again once it has won a later round, and is not replaced', () => {
+  const homesOf = (): readonly NodeId[] => others;
+  const routes = new LeaderRoutes({ env: new FakeEnv(), self, homesOf, isUp: () => true });
+  // Both have tried to take the same round.
+  for (const node of others) routes.named(place, node, { node: undefined, round: 7 });
+  routes.named(place, n3, { node: n2, round: 8 });
+  expect(routes.to(place)).toEqual({ node: n2, replaces: 0, relay: false });
+});
+
+test('a relay that fails late says nothing about the leader of a later round', () => {
+  const homesOf = (): readonly NodeId[] => [self, ...others];
+  const routes = new LeaderRoutes({ env: new FakeEnv(), self, homesOf, isUp: () => true });
+  routes.failed(place, { node: n2, replaces: 0, relay: false });
+  routes.named(place, n3, { node: n2, round: 7 });
+  const relayed = routes.to(place) as LeaderRoute;
+  expect(relayed).toMatchObject({ node: n3, relay: true });
+  routes.named(place, self, { node: n3, round: 8 });
+  routes.failed(place, relayed);
+  expect(routes.to(place)).toEqual({ node: n3, replaces: 0, relay: false });
+});
+
+test('a node that could not lead is asked again once it has carried out an operation', () => {
+  const homesOf = (): readonly NodeId[] => others;
+  const routes = new LeaderRoutes({ env: new FakeEnv(), self, homesOf, isUp: () => true });
+  for (const node of others) routes.named(place, node, { node: undefined, round: 7 });
+  routes.led(place, n3);
+  expect(routes.to(place)).toEqual({ node: n3, replaces: 0, relay: false });
+});
+
+test('a leader that has resigned stays avoided while others name it for the same round', () => {
+  const homesOf = (): readonly NodeId[] => others;
+  const routes = new LeaderRoutes({ env: new FakeEnv(), self, homesOf, isUp: () => true });
+  routes.named(place, n3, { node: n2, round: 7 });
+  routes.named(place, n2, { node: undefined, round: 0 });
+  routes.named(place, n3, { node: n2, round: 7 });
+  expect(routes.to(place)?.node).toBe(n3);
 });

@@ -23,6 +23,8 @@ export interface LeaderRoute {
   readonly replaces: number;
   /** The node has to pass the operation on, because only that node reaches the leader. */
   readonly relay: boolean;
+  /** With `relay`: the round of that leader. */
+  readonly relayedRound?: number;
 }
 
 interface Known {
@@ -33,6 +35,14 @@ interface Known {
   namedBy: NodeId | undefined;
 }
 
+/** A node has said that it cannot lead a partition. */
+interface Unable {
+  /** It is not asked until then. */
+  readonly untilMs: number;
+  /** The newest round that was known then. */
+  readonly round: number;
+}
+
 /** A node that did not answer or could not lead is not asked again for this long. */
 const avoidedMs = 1_000;
 
@@ -41,8 +51,11 @@ export class LeaderRoutes {
   readonly #known = new PartitionTable<Known>();
   /** For each node that did not answer, the time until which it is not asked. */
   readonly #avoided = new Map<NodeId, number>();
-  /** For each partition and node, the time until which the node is not asked to lead the partition, because it could not. */
-  readonly #unable = new PartitionTable<Map<NodeId, number>>();
+  /**
+   * A node leaves this table as soon as it is known to lead. Otherwise two owners that have once competed for a round would be asked
+   * to replace each other for as long as clients write.
+   */
+  readonly #unable = new PartitionTable<Map<NodeId, Unable>>();
 
   constructor(dependencies: LeaderRoutesDependencies) {
     this.#deps = dependencies;
@@ -57,7 +70,7 @@ export class LeaderRoutes {
       return { node: leader, replaces: 0, relay: false };
     // Otherwise two nodes that each reach other owners would take the lead from each other for ever.
     if (leader !== undefined && namedBy !== undefined && this.#isReachable(namedBy, place))
-      return { node: namedBy, replaces: 0, relay: true };
+      return { node: namedBy, replaces: 0, relay: true, relayedRound: round };
     const homes = homesOf(place).filter((node) => this.#deps.isUp(node) || node === this.#deps.self);
     const better = homes.filter((node) => this.#isReachable(node, place));
     const candidates = better.length > 0 ? better : homes;
@@ -71,7 +84,9 @@ export class LeaderRoutes {
   /** A node has said who leads. */
   named(place: KeyPartition, by: NodeId, { node: leader, round }: KnownLeader): void {
     const known = this.#known.get(place);
-    if (leader === undefined) this.#leave(place, by);
+    const unable = this.#unable.get(place);
+    if (leader === undefined) this.#leave(place, by, Math.max(round, known?.round ?? 0));
+    else if (round > (unable?.get(leader)?.round ?? round)) unable?.delete(leader);
     if (known !== undefined && known.round > round) {
       // A node that no longer owns the partition has forgotten the round that it led.
       if (known.leader === by) Object.assign(known, { leader: undefined, namedBy: undefined });
@@ -82,15 +97,17 @@ export class LeaderRoutes {
 
   /** A node has carried out an operation as the leader. */
   led(place: KeyPartition, node: NodeId): void {
+    this.#unable.get(place)?.delete(node);
     const known = this.#known.get(place);
     if (known === undefined) this.#known.set(place, { leader: node, round: 0, namedBy: undefined });
     else if (known.leader !== node) Object.assign(known, { leader: node, namedBy: undefined });
   }
 
   /** A node did not answer or did nothing. `relay`: it was asked to pass the operation on. */
-  failed(place: KeyPartition, { node, relay }: LeaderRoute): void {
+  failed(place: KeyPartition, { node, relay, relayedRound }: LeaderRoute): void {
     const known = this.#known.get(place);
-    if (known !== undefined && (relay || known.leader === node)) {
+    // A relay may fail long after its leader was replaced. Forgetting the new leader would have it replaced, too.
+    if (known !== undefined && (relay ? known.round === relayedRound : known.leader === node)) {
       known.leader = undefined;
       known.namedBy = undefined;
     }
@@ -98,9 +115,9 @@ export class LeaderRoutes {
   }
 
   /** Stops asking the node to lead this partition for a while. */
-  #leave(place: KeyPartition, node: NodeId): void {
-    const unable = this.#unable.get(place) ?? new Map<NodeId, number>();
-    unable.set(node, this.#avoidedUntilMs);
+  #leave(place: KeyPartition, node: NodeId, round: number): void {
+    const unable = this.#unable.get(place) ?? new Map<NodeId, Unable>();
+    unable.set(node, { untilMs: this.#avoidedUntilMs, round });
     this.#unable.set(place, unable);
   }
 
@@ -111,7 +128,7 @@ export class LeaderRoutes {
   #isReachable(node: NodeId, place: KeyPartition): boolean {
     const { self, isUp, env } = this.#deps;
     if (node !== self && !isUp(node)) return false;
-    const untilMs = Math.max(this.#unable.get(place)?.get(node) ?? 0, this.#avoided.get(node) ?? 0);
+    const untilMs = Math.max(this.#unable.get(place)?.get(node)?.untilMs ?? 0, this.#avoided.get(node) ?? 0);
     return untilMs === 0 || env.clock.monotonicMs() >= untilMs;
   }
 }

@@ -1,23 +1,21 @@
 /**
- * This node as the leader of one partition of linearizable keys, or as a candidate. It carries out what core/linearizable
- * decides: it takes rounds, and asks the owners what the generators yield.
+ * This node as the leader of one partition of linearizable keys. It carries out what core/linearizable decides, and asks
+ * the owners what the generators yield. candidacy.ts takes the rounds.
  */
 
-import type { NodeId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import type { KeyPartition } from '../core/layout/voting-stores.ts';
 import type { AgreedRecord } from '../core/linearizable/agreed-record.ts';
 import { encodeAgreedRecord } from '../core/linearizable/agreed-record-codec.ts';
 import type { Asking, OwnersCall, ReportedDamage } from '../core/linearizable/asking.ts';
-import { Leadership, type LedKey } from '../core/linearizable/leadership.ts';
+import type { Leadership, LedKey } from '../core/linearizable/leadership.ts';
 import type { KnownLeader } from '../core/linearizable/not-leading.ts';
-import { allOwners, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
+import { isMajority } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey } from '../core/linearizable/owner-question.ts';
 import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
-import { roundMax } from '../core/linearizable/stamp.ts';
 import { crc32 } from '../env/crc32.ts';
-import type { Timers } from '../env/env.ts';
 import { bytesOfName, nameOf } from '../env/key-name.ts';
+import { Candidacy, type CandidacyParts, type Question } from './candidacy.ts';
 import type { KeyWaits } from './key-waits.ts';
 import type { AskedOwner } from './owner-client.ts';
 import { OwnersQuestion, type OwnersQuestionParts, type Shown } from './owners-question.ts';
@@ -39,20 +37,13 @@ export type LeadEnd =
   /** This node's own store did not take a write, or has too much to store. */
   | 'own-disk';
 
-export interface PartitionLeadParts extends OwnersQuestionParts {
-  /** This process, as it presents itself when it asks for promises. */
-  readonly leader: Leader;
+export interface PartitionLeadParts extends OwnersQuestionParts, CandidacyParts {
   readonly records: {
     /** See `AgreedRecords.own`. Throws EngineError. */
     own(key: AskedKey): AgreedRecord | undefined;
   };
-  readonly promiseOf: (place: KeyPartition) => PartitionPromise;
-  readonly isUp: (node: NodeId) => boolean;
-  /** The replica id of a node's present store. `undefined`: it is not up. */
-  readonly storeOf: (node: NodeId) => number | undefined;
   /** Whether so much is waiting for this node's disk, or missing on it, that another node should lead. */
   readonly isDiskBehind: () => boolean;
-  readonly timers: Timers;
   readonly waits: KeyWaits;
   /** Called when an owner that was asked for a record has a damaged one. */
   readonly onDamaged: (key: AskedKey, damage: ReportedDamage) => void;
@@ -74,27 +65,21 @@ export interface RequestProgress {
 
 /** A leader that reaches no majority goes on for this long, and takes no new round for as long after that. */
 export const majorityMsMax = 1_000;
-const roundsPerAttempt = 3;
-const roundTimeoutMs = 1_000;
 const handBackLookMs = 2;
 const contendedUsers = 16;
-const noKey = new Uint8Array(0);
 
 export class PartitionLead {
   readonly place: KeyPartition;
   readonly #parts: PartitionLeadParts;
+  readonly #candidacy: Candidacy;
   #lead: Leadership | undefined;
   /** What `present` looked at when it last found that the round is valid. */
   #seen: { readonly lead: Leadership; readonly map: object; readonly promise: PartitionPromise } | undefined;
   #taking: Promise<Leadership | undefined> | undefined;
-  /** The greatest round that owners have reported, apart from this node's own store. */
-  #heard: { readonly round: number; readonly leader: Leader | undefined } = { round: 0, leader: undefined };
   /** The number of questions that wait for a majority, and since when none has reached one. */
   #waiting = 0;
   #waitingSinceMs = 0;
   #isWatched = false;
-  /** Until this time this node lets others lead. */
-  #restsUntilMs = 0;
   #requests = 0;
   #ending: PromiseWithResolvers<void> | undefined;
   #takenMs = 0;
@@ -102,6 +87,7 @@ export class PartitionLead {
   constructor(parts: PartitionLeadParts, place: KeyPartition) {
     this.#parts = parts;
     this.place = place;
+    this.#candidacy = new Candidacy(parts, place);
   }
 
   /** The round in which this node leads. `undefined`: it does not lead, or the round is no longer valid. */
@@ -139,14 +125,13 @@ export class PartitionLead {
     const isBehind = this.#isBehind;
     if (present !== undefined && !present.isUsedUp && !isBehind) return present;
     if (present !== undefined) this.#end(isBehind ? 'own-disk' : 'used-up');
-    const { round, leader } = this.#newest;
-    const node = this.#otherNode(leader);
+    const { node, round } = this.#candidacy.knownLeader;
     if (node !== undefined && round > replaces) return { node, round };
-    if (isBehind || this.#parts.clock.monotonicMs() < this.#restsUntilMs) return { node: undefined, round };
+    if (isBehind || this.#candidacy.isResting) return { node: undefined, round };
     this.#taking ??= this.#take().finally(() => {
       this.#taking = undefined;
     });
-    return (await this.#taking) ?? this.#knownLeader;
+    return (await this.#taking) ?? this.#candidacy.knownLeader;
   }
 
   /**
@@ -158,59 +143,24 @@ export class PartitionLead {
     return isDiskBehind() && isMajority(owners.groupsOf(this.place), (store) => store !== leader.store);
   }
 
-  /** The newest round that this node knows of. */
-  get #newest(): { readonly round: number; readonly leader: Leader | undefined } {
-    const own = this.#parts.promiseOf(this.place);
-    const isHeard =
-      this.#heard.round > own.round || (this.#heard.round === own.round && own.leader === undefined);
-    return isHeard ? this.#heard : own;
+  /** The leader of a later round than this one: this node again, or another that can be reached. */
+  successorOf({ round }: Leadership): KnownLeader | undefined {
+    const { present } = this;
+    const leader =
+      present === undefined ? this.#candidacy.knownLeader : { node: this.#parts.self, round: present.round };
+    return leader.node !== undefined && leader.round > round ? leader : undefined;
   }
 
-  get #knownLeader(): KnownLeader {
-    const { round, leader } = this.#newest;
-    return { node: this.#otherNode(leader), round };
-  }
-
-  /** Where the leader is, if that is another node that can be reached. */
-  #otherNode(leader: Leader | undefined): NodeId | undefined {
-    const { owners, self, isUp } = this.#parts;
-    const node = leader && owners.nodeOf(leader.store);
-    return node === undefined || node === self || !isUp(node) ? undefined : node;
-  }
-
-  async #take(): Promise<Leadership | undefined> {
-    const { owners, leader, onTaken } = this.#parts;
-    for (let attempt = 0; attempt < roundsPerAttempt; attempt++) {
-      const groups = owners.groupsOf(this.place);
-      const round = Math.max(this.#newest.round, owners.roundsFrom) + 1;
-      if (!allOwners(groups).includes(leader.store) || round > roundMax) return undefined;
-      // Owners that promise a round in vain can no longer copy older records from each other, and there might be no leader to
-      // write these records again.
-      if (!this.#isMajorityThere(groups)) return undefined;
-      const question = { kind: 'promise', round, leader } as const;
-      const deadlineMs = this.#parts.clock.monotonicMs() + roundTimeoutMs;
-      const key = { ...this.place, recordKey: noKey };
-      const promised = await new Promise<Shown>((resolve) => {
-        this.#ask({ key, groups, needs: 'write', questionOf: () => question, deadlineMs }, resolve);
-      });
-      if (promised !== undefined && areSameGroups(groups, owners.groupsOf(this.place))) {
-        this.#lead = new Leadership(round, groups);
+  #take(): Promise<Leadership | undefined> {
+    return this.#candidacy.take(
+      (question, done) => this.#ask(question, done),
+      (lead) => {
+        this.#lead = lead;
         this.#takenMs = this.#parts.clock.monotonicMs();
-        onTaken();
+        this.#parts.onTaken();
         return this.present;
-      }
-      // A node that has lost against a living one takes no greater round by itself.
-      if (this.#newest.round <= round || this.#knownLeader.node !== undefined) return undefined;
-    }
-    return undefined;
-  }
-
-  #isMajorityThere(groups: OwnerGroups): boolean {
-    const { owners, storeOf } = this.#parts;
-    return isMajority(groups, (store) => {
-      const node = owners.nodeOf(store);
-      return node !== undefined && storeOf(node) === store;
-    });
+      },
+    );
   }
 
   /**
@@ -273,7 +223,7 @@ export class PartitionLead {
 
   /** Ends the round, and lets others lead for a while. */
   #resign(why: LeadEnd): void {
-    this.#restsUntilMs = this.#parts.clock.monotonicMs() + majorityMsMax;
+    this.#candidacy.rest(majorityMsMax);
     this.#end(why);
   }
 
@@ -295,7 +245,7 @@ export class PartitionLead {
       while (this.#requests > 0 && clock.monotonicMs() < untilMs)
         await new Promise<void>((resolve) => timers.after(handBackLookMs, resolve));
       if (this.#requests > 0 || this.present === undefined) return;
-      if (why === 'handed-back') this.#restsUntilMs = clock.monotonicMs() + majorityMsMax;
+      if (why === 'handed-back') this.#candidacy.rest(majorityMsMax);
       this.#end(why);
     } finally {
       this.#ending.resolve();
@@ -318,13 +268,7 @@ export class PartitionLead {
   }
 
   #ask(
-    {
-      key,
-      groups,
-      needs,
-      questionOf,
-      deadlineMs,
-    }: Omit<ConstructorParameters<typeof OwnersQuestion>[1], 'onRefused' | 'onDamaged' | 'onOwnFailure'>,
+    { key, groups, needs, questionOf, deadlineMs, onRefused }: Question,
     done: (shown: Shown) => void,
     progress?: RequestProgress,
   ): void {
@@ -346,7 +290,10 @@ export class PartitionLead {
         needs,
         questionOf,
         deadlineMs,
-        onRefused: (round, leader) => this.#refused(round, leader),
+        onRefused: (round, leader) => {
+          this.#refused(round, leader);
+          onRefused?.();
+        },
         onDamaged: (damage) => onDamaged(key, damage),
         onOwnFailure: () => {
           // This node's own store no longer holds the newest state of the round, and requests would start from it.
@@ -367,8 +314,7 @@ export class PartitionLead {
   }
 
   #refused(round: number, leader: Leader | undefined): void {
-    const { round: known } = this.#heard;
-    if (round > known || (round === known && leader !== undefined)) this.#heard = { round, leader };
+    this.#candidacy.heard(round, leader);
     if (this.#lead !== undefined && this.#lead.round < round) this.#end('outbid');
   }
 

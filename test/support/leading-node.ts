@@ -8,7 +8,7 @@ import { decodeAgreedRecord } from '../../src/core/linearizable/agreed-record-co
 import { repairRecord } from '../../src/core/linearizable/key-upkeep.ts';
 import { noPromise, type PartitionPromise } from '../../src/core/linearizable/partition-promise.ts';
 import { Deadlines } from '../../src/env/deadlines.ts';
-import { KeyCoordinator } from '../../src/linearizable/key-coordinator.ts';
+import { KeyCoordinator, type KeyCoordinatorDependencies } from '../../src/linearizable/key-coordinator.ts';
 import type { KeyOperation } from '../../src/linearizable/key-operation.ts';
 import { Leaders } from '../../src/linearizable/leaders.ts';
 import type { AskedAnswer, AskedOwner, OwnerClient } from '../../src/linearizable/owner-client.ts';
@@ -35,6 +35,8 @@ export interface LeadingNodeOptions {
   /** See `ClusterMap`. */
   readonly roundsFrom?: () => number;
   readonly layout?: OwnersQuestionParts['layout'];
+  /** Default: no other node is asked to lead. */
+  readonly linkOf?: KeyCoordinatorDependencies['linkOf'];
 }
 
 export interface LeadingNode {
@@ -120,7 +122,7 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
     hash64: () => ({ high: 0, low: 0 }),
     partitions: 8,
     leaders,
-    linkOf: () => ({ call: () => expect.unreachable('no other node is asked to lead') }),
+    linkOf: options.linkOf ?? (() => ({ call: () => expect.unreachable('no other node is asked to lead') })),
     isAnswering: isUp,
   });
   return { env, coordinator, leaders, parts, ends };

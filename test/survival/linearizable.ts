@@ -1,9 +1,10 @@
 /**
- * Clients add 1 to linearizable keys by compare-and-set, while nodes are killed, stand still and are cut off. Do writes go on soon, does
+ * Clients add 1 to linearizable keys by compare-and-set, while their leaders are killed, stand still and are cut off. Do writes go on soon, does
  * each count once, and do revisions grow, as fencing tokens have to?
  */
 
 import { randomBytes } from 'node:crypto';
+import { ClientError } from 'nice-grpc';
 import { pause } from '../chaos/program.ts';
 import type { RealNode } from '../support/real-cluster.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
@@ -19,7 +20,7 @@ const attemptsMax = 10;
 export const linearizable: Campaign = {
   name: 'linearizable',
   describes:
-    'compare-and-set while nodes are killed, stand still and are cut off: writes go on within 2 s, and each counts once',
+    'compare-and-set while leaders are killed, stand still and are cut off: writes go on within 2 s, and each counts once',
   defaults: { seconds: 5, keys: 3, rounds: 5, clients: 50 },
   async run({ nodes, engine, seconds, keys: count, rounds, clients: wanted = count, say }) {
     await using cluster = await startLinearizable({ nodes, engine, cuttable: true });
@@ -30,19 +31,23 @@ export const linearizable: Campaign = {
       Array.from({ length: clientsOfKey }, (_, index) => key.add(cluster.nodes, index, ended.signal)),
     );
     const longest = new Map<NodeFault, number>();
+    let contendedMost = 0;
     try {
       await waitFor('every key is written', 60_000, async () =>
         keys.every(({ acknowledged }) => acknowledged > 0),
       );
       for (let round = 0; round < rounds; round++) {
-        const number = round % nodes;
         for (const fault of nodeFaults) {
+          const { leader } = keys[round % count] as AddedKey;
+          const number = cluster.nodes.findIndex(({ id }) => id === leader);
           for (const key of keys) key.watch();
           await suffer(cluster, { fault, number, ms: seconds * 1000 }, () => {
             const withoutMs = Math.max(...keys.map((key) => key.longestWithoutMs()));
+            const contended = keys.reduce((sum, key) => sum + key.contended, 0);
             say(
-              `${cluster.node(number).id}, ${fault}: a key without a write for ${Math.round(withoutMs)} ms`,
+              `${cluster.node(number).id}, ${fault}: a key without a write for ${Math.round(withoutMs)} ms, ${contended} writes broken off`,
             );
+            contendedMost = Math.max(contendedMost, contended);
             longest.set(fault, Math.max(longest.get(fault) ?? 0, withoutMs));
           });
         }
@@ -71,6 +76,7 @@ export const linearizable: Campaign = {
       ...[...longest].map(([fault, ms]) =>
         atMost(`${without} ${fault}`, ms / 1000, withoutWriteSeconds, 's'),
       ),
+      atMost('writes that changes of the leader broke off, most in one fault', contendedMost, wanted, '', 0),
       atMost('acknowledged additions that are gone', sum.lost, 0, '', 0),
       atMost('additions that counted twice', sum.twice, 0, '', 0),
       atMost('revisions that are not greater than an earlier one', sum.older, 0, '', 0),
@@ -93,6 +99,10 @@ class AddedKey {
   acknowledged = 0;
   unknown = 0;
   olderRevisions = 0;
+  /** The node that made the last acknowledged write. */
+  leader = '';
+  /** Writes that were under way when another node took the lead, since `watch`. */
+  contended = 0;
   #revision = 0;
   #writtenMs = 0;
   #longestMs = 0;
@@ -105,6 +115,7 @@ class AddedKey {
   watch(): void {
     this.#writtenMs = performance.now();
     this.#longestMs = 0;
+    this.contended = 0;
   }
 
   longestWithoutMs(): number {
@@ -148,13 +159,17 @@ class AddedKey {
       condition: { test: { $case: 'revision', value: revision } as const },
       options: { requestId, retry },
     };
-    const answer = await node.keyValue.put(request, withinTime()).catch(() => undefined);
+    const answer = await node.keyValue.put(request, withinTime()).catch((error: unknown) => {
+      // REQUEST_FORGOTTEN has the same status code.
+      if (error instanceof ClientError && error.details.includes('took the lead')) this.contended++;
+    });
     if (answer === undefined) return false;
     if (answer.applied !== true) return true;
     const written = answer.revision ?? 0;
     if (written <= revisionBefore) this.olderRevisions++;
     this.#revision = Math.max(this.#revision, written);
     this.acknowledged++;
+    this.leader = answer.report?.coordinator ?? '';
     this.#longestMs = this.longestWithoutMs();
     this.#writtenMs = performance.now();
     return true;

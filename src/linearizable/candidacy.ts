@@ -1,0 +1,138 @@
+/**
+ * How this node takes a round of one partition (phase 1 of Paxos), and what it knows of the rounds of others. Only the speed depends
+ * on when it tries and when it holds back.
+ */
+
+import type { NodeId } from '../core/identity.ts';
+import type { KeyPartition } from '../core/layout/voting-stores.ts';
+import { Leadership } from '../core/linearizable/leadership.ts';
+import type { KnownLeader } from '../core/linearizable/not-leading.ts';
+import { allOwners, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
+import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
+import { roundMax } from '../core/linearizable/stamp.ts';
+import type { Timers } from '../env/env.ts';
+import type { OwnersQuestionOptions, OwnersQuestionParts, Shown } from './owners-question.ts';
+import { areSameGroups } from './voting-owners.ts';
+
+export interface CandidacyParts extends Pick<OwnersQuestionParts, 'self' | 'clock' | 'owners'> {
+  /** This process, as it presents itself when it asks for promises. */
+  readonly leader: Leader;
+  readonly promiseOf: (place: KeyPartition) => PartitionPromise;
+  readonly isUp: (node: NodeId) => boolean;
+  /** The replica id of a node's present store. `undefined`: it is not up. */
+  readonly storeOf: (node: NodeId) => number | undefined;
+  readonly timers: Timers;
+}
+
+/** A question to all owners. `onRefused` is called after `heard`. */
+export type Question = Omit<OwnersQuestionOptions, 'onRefused' | 'onDamaged' | 'onOwnFailure'> & {
+  readonly onRefused?: () => void;
+};
+
+type Ask = (question: Question, done: (shown: Shown) => void) => void;
+
+interface Round {
+  readonly round: number;
+  readonly leader: Leader | undefined;
+}
+
+const roundsPerAttempt = 3;
+const roundTimeoutMs = 1_000;
+/** After one owner has refused, the others get only this long, because the former leader may stand still. */
+const afterRefusalMs = 50;
+/** The loser of a tie gives the winner this long to take the next round. */
+const afterTieMs = 200;
+const noKey = new Uint8Array(0);
+const noRound: Round = { round: 0, leader: undefined };
+
+export class Candidacy {
+  readonly #parts: CandidacyParts;
+  readonly #place: KeyPartition;
+  /** The greatest round that owners have reported, apart from this node's own store. */
+  #heard = noRound;
+  #restsUntilMs = 0;
+
+  constructor(parts: CandidacyParts, place: KeyPartition) {
+    this.#parts = parts;
+    this.#place = place;
+  }
+
+  /** The newest round that this node knows of, with its leader if that is another node that can be reached. */
+  get knownLeader(): KnownLeader {
+    const { owners, self, isUp, promiseOf } = this.#parts;
+    const own = promiseOf(this.#place);
+    const isHeard =
+      this.#heard.round > own.round || (this.#heard.round === own.round && own.leader === undefined);
+    const { round, leader } = isHeard ? this.#heard : own;
+    const node = leader && owners.nodeOf(leader.store);
+    return { node: node === undefined || node === self || !isUp(node) ? undefined : node, round };
+  }
+
+  /** Whether this node lets others lead now. */
+  get isResting(): boolean {
+    return this.#parts.clock.monotonicMs() < this.#restsUntilMs;
+  }
+
+  rest(durationMs: number): void {
+    this.#restsUntilMs = this.#parts.clock.monotonicMs() + durationMs;
+  }
+
+  /** An owner has refused a question, because it has promised this round. */
+  heard(round: number, leader: Leader | undefined): void {
+    const { round: known } = this.#heard;
+    if (round > known || (round === known && leader !== undefined)) this.#heard = { round, leader };
+  }
+
+  /** `onTaken` is called in one piece with the last look at the owners. Resolves with its result, or `undefined` without a round. */
+  async take(
+    ask: Ask,
+    onTaken: (lead: Leadership) => Leadership | undefined,
+  ): Promise<Leadership | undefined> {
+    const { owners, leader } = this.#parts;
+    for (let attempt = 0; attempt < roundsPerAttempt; attempt++) {
+      const groups = owners.groupsOf(this.#place);
+      const round = Math.max(this.knownLeader.round, owners.roundsFrom) + 1;
+      if (!allOwners(groups).includes(leader.store) || round > roundMax) return undefined;
+      // Owners that promise a round in vain can no longer copy older records from each other, and there might be no leader to
+      // write these records again.
+      if (!this.#isMajorityThere(groups)) return undefined;
+      const promised = await this.#askForPromises(ask, round, groups);
+      if (promised !== undefined && areSameGroups(groups, owners.groupsOf(this.#place)))
+        return onTaken(new Leadership(round, groups));
+      if (!this.#triesAgain(round)) return undefined;
+    }
+    return undefined;
+  }
+
+  #askForPromises(ask: Ask, round: number, groups: OwnerGroups): Promise<Shown> {
+    const { clock, timers, leader } = this.#parts;
+    const question = { kind: 'promise', round, leader } as const;
+    const deadlineMs = clock.monotonicMs() + roundTimeoutMs;
+    const key = { ...this.#place, recordKey: noKey };
+    return new Promise((resolve) => {
+      const onRefused = (): void => void timers.after(afterRefusalMs, () => resolve(undefined));
+      ask({ key, groups, needs: 'write', questionOf: () => question, deadlineMs, onRefused }, resolve);
+    });
+  }
+
+  /** Whether this node asks for a later round by itself, after it did not get this one. */
+  #triesAgain(round: number): boolean {
+    const known = this.knownLeader;
+    // Not if it has lost against a living node.
+    if (known.round > round) return known.node === undefined;
+    const rival = this.#heard.round === round ? this.#heard.leader : undefined;
+    if (rival === undefined) return false;
+    // Two owners have promised the round to themselves. If both went on, they would tie again.
+    if (this.#parts.leader.store < rival.store) return true;
+    this.rest(afterTieMs);
+    return false;
+  }
+
+  #isMajorityThere(groups: OwnerGroups): boolean {
+    const { owners, storeOf } = this.#parts;
+    return isMajority(groups, (store) => {
+      const node = owners.nodeOf(store);
+      return node !== undefined && storeOf(node) === store;
+    });
+  }
+}
