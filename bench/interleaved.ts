@@ -53,7 +53,7 @@ export async function interleaved(
   return runs.map(({ row, rounds }) => ({ system: row.system, name: row.name, median: loadMedian(rounds) }));
 }
 
-/** More than one load inserts. */
+/** No load inserts this many keys. */
 const newKeysPerLoad = 500_000;
 let loadsWithNewKeys = 0;
 

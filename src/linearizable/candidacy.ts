@@ -26,7 +26,7 @@ export interface CandidacyParts extends Pick<OwnersQuestionParts, 'self' | 'cloc
 
 /** A question to all owners. `onRefused` is called after `heard`. */
 export type Question = Omit<OwnersQuestionOptions, 'onRefused' | 'onDamaged' | 'onOwnFailure'> & {
-  readonly onRefused?: () => void;
+  readonly onRefused?: OwnersQuestionOptions['onRefused'];
 };
 
 type Ask = (question: Question, done: (shown: Shown) => void) => void;
@@ -34,11 +34,13 @@ type Ask = (question: Question, done: (shown: Shown) => void) => void;
 interface Round {
   readonly round: number;
   readonly leader: Leader | undefined;
+  /** A majority is known to have promised it to that leader. */
+  readonly isWon?: boolean;
 }
 
 const roundsPerAttempt = 3;
 const roundTimeoutMs = 1_000;
-/** After one owner has refused, the others get only this long, because the former leader may stand still. */
+/** This long after the first refusal a round is given up, because the former leader may stand still. */
 const afterRefusalMs = 50;
 /** The loser of a tie gives the winner this long to take the next round. */
 const afterTieMs = 200;
@@ -62,7 +64,8 @@ export class Candidacy {
     const { owners, self, isUp, promiseOf } = this.#parts;
     const own = promiseOf(this.#place);
     const isHeard =
-      this.#heard.round > own.round || (this.#heard.round === own.round && own.leader === undefined);
+      this.#heard.round > own.round ||
+      (this.#heard.round === own.round && (own.leader === undefined || this.#heard.isWon === true));
     const { round, leader } = isHeard ? this.#heard : own;
     const node = leader && owners.nodeOf(leader.store);
     return { node: node === undefined || node === self || !isUp(node) ? undefined : node, round };
@@ -79,11 +82,14 @@ export class Candidacy {
 
   /** An owner has refused a question, because it has promised this round. */
   heard(round: number, leader: Leader | undefined): void {
-    const { round: known } = this.#heard;
-    if (round > known || (round === known && leader !== undefined)) this.#heard = { round, leader };
+    const { round: known, isWon = false } = this.#heard;
+    if (round > known || (round === known && leader !== undefined && !isWon)) this.#heard = { round, leader };
   }
 
-  /** `onTaken` is called in one piece with the last look at the owners. Resolves with its result, or `undefined` without a round. */
+  /**
+   * Resolves with the result of `onTaken`, or with `undefined` if this node gets no round. `onTaken` is called right after a check
+   * that the owners are unchanged.
+   */
   async take(
     ask: Ask,
     onTaken: (lead: Leadership) => Leadership | undefined,
@@ -110,7 +116,15 @@ export class Candidacy {
     const deadlineMs = clock.monotonicMs() + roundTimeoutMs;
     const key = { ...this.#place, recordKey: noKey };
     return new Promise((resolve) => {
-      const onRefused = (): void => void timers.after(afterRefusalMs, () => resolve(undefined));
+      /** The stores of rivals, by the owners that have promised them this same round. */
+      const rivals = new Map<number, number>();
+      const onRefused: Question['onRefused'] = (promised, rival, owner) => {
+        timers.after(afterRefusalMs, () => resolve(undefined));
+        if (promised !== round || rival === undefined || this.#heard.round !== round) return;
+        rivals.set(owner, rival.store).set(rival.store, rival.store);
+        if (isMajority(groups, (store) => rivals.get(store) === rival.store))
+          this.#heard = { round, leader: rival, isWon: true };
+      };
       ask({ key, groups, needs: 'write', questionOf: () => question, deadlineMs, onRefused }, resolve);
     });
   }
@@ -118,8 +132,9 @@ export class Candidacy {
   /** Whether this node asks for a later round by itself, after it did not get this one. */
   #triesAgain(round: number): boolean {
     const known = this.knownLeader;
-    // Not if it has lost against a living node.
-    if (known.round > round) return known.node === undefined;
+    // It gives way to a living node that has won this round, or has asked for a later one.
+    if (known.round > round || (this.#heard.round === round && this.#heard.isWon === true))
+      return known.node === undefined;
     const rival = this.#heard.round === round ? this.#heard.leader : undefined;
     if (rival === undefined) return false;
     // Two owners have promised the round to themselves. If both went on, they would tie again.

@@ -97,7 +97,7 @@ test('a leader that is outbid while it reads a key names the new one', async () 
   });
 });
 
-test('a call that had little time and ran out of it does not cost the leader its place', async () => {
+test('a call that had little time and ran out of it costs the leader its place only after a second of silence', async () => {
   const asked: string[] = [];
   const leader = { store: 2, process: 1 };
   const { coordinator, env } = leadingNode({
@@ -110,14 +110,16 @@ test('a call that had little time and ran out of it does not cost the leader its
       },
     }),
   });
-  for (const _ of [1, 2]) {
+  for (const pauseMs of [0, 0, 1_000]) {
+    env.advance(pauseMs);
     void coordinator.carryOut({ ...put, deadlineMs: env.clock.monotonicMs() + 20 }).catch(() => {});
     for (let ms = 0; ms < 10; ms++) {
       await new Promise((resolve) => setImmediate(resolve));
       env.advance(1);
     }
   }
-  expect(asked).toEqual(['n2 0', 'n2 0']);
+  expect(asked.slice(0, 2)).toEqual(['n2 0', 'n2 0']);
+  expect(asked.slice(2)).not.toContain('n2 0');
 });
 
 /** One other owner stands still. The other one has promised round 1 to a rival, and grants any later round. */
@@ -146,7 +148,17 @@ test('of two owners that ask for the same round, the one with the smaller store 
   expect((await afterTie(2)).first).toMatchObject({ round: 2, groups: [[1, 2, 3]] });
 });
 
-test('the other one holds back for a moment', async () => {
+test('an owner that asks for a round which a rival has won names the rival', async () => {
+  const lost: AskedAnswer = { kind: 'refused', round: 1, leader: { store: 2, process: 1 } };
+  const { leaders, coordinator } = leadingNode({
+    others: (question) => (question.kind === 'promise' && question.round === 1 ? lost : done),
+  });
+  const partition = leaders.of(coordinator.keyOf(put.recordKey, 3));
+  expect(await partition.ready(0)).toEqual({ node: 'n2', round: 1 });
+  expect(await partition.ready(0)).toEqual({ node: 'n2', round: 1 });
+});
+
+test('the loser of such a tie holds back for a moment', async () => {
   const { first, partition, env } = await afterTie(0);
   expect(first).toEqual({ node: undefined, round: 1 });
   expect(await partition.ready(1)).toEqual({ node: undefined, round: 1 });

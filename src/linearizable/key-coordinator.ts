@@ -61,12 +61,12 @@ interface PassedOperation {
 type Led<Result> =
   | { readonly kind: 'led'; readonly result: Result }
   | { readonly kind: 'not-leading'; readonly leader: KnownLeader }
-  /** The node did nothing. `isHurried`: the time ran out, and that says nothing against the node. */
-  | { readonly kind: 'refused'; readonly isHurried?: boolean }
+  /** The node did nothing. `isExcused`: the time ran out, but the call had little, or the node has answered others since. */
+  | { readonly kind: 'refused'; readonly isExcused?: boolean }
   /** The node did nothing, because it has another cluster map. */
   | { readonly kind: 'misplaced' }
   /** The node may have done what it was asked. */
-  | { readonly kind: 'lost'; readonly isHurried?: boolean };
+  | { readonly kind: 'lost'; readonly isExcused?: boolean };
 
 type LedHere = Extract<Led<KeyResult>, { readonly kind: 'led' | 'not-leading' }>;
 
@@ -199,12 +199,12 @@ export class KeyCoordinator implements KeyOperations {
           this.#routes.named(key, route.node, led.leader);
           break;
         case 'refused':
-          if (!led.isHurried) this.#routes.failed(key, route);
+          if (!led.isExcused) this.#routes.failed(key, route);
           break;
         case 'misplaced':
           break;
         case 'lost':
-          if (!led.isHurried) this.#routes.failed(key, route);
+          if (!led.isExcused) this.#routes.failed(key, route);
           if (request.change !== undefined) throw this.#unknown(operation, 0);
       }
     }
@@ -285,9 +285,10 @@ export class KeyCoordinator implements KeyOperations {
       const passed: PassedOperation = { key, route, sentMs };
       this.#silences.add(passed, sentMs + silentMsMax);
       const answered = (outcome: CallOutcome): void => {
-        this.#silences.delete(passed);
-        const isHurried = timeoutMs < hurriedMsMax || (this.#answeredMs.get(node) ?? 0) > sentMs;
-        const led = ledOf(outcome, isHurried);
+        const isExcused = timeoutMs < hurriedMsMax || (this.#answeredMs.get(node) ?? 0) > sentMs;
+        // If all calls have little time, only the silence after them shows that the node is gone.
+        if (outcome.kind !== 'timed-out' || timeoutMs >= hurriedMsMax) this.#silences.delete(passed);
+        const led = ledOf(outcome, isExcused);
         if (outcome.kind === 'reply') this.#answeredMs.set(node, env.clock.monotonicMs());
         if (led.kind === 'led' && !route.relay) this.#routes.led(key, node);
         resolve(led);
@@ -372,22 +373,22 @@ function storageFailed(error: unknown): never {
   throw new OperationError({ kind, outcome: 'not-applied', problem: error.message });
 }
 
-/** `isHurried`: see `Led`. */
-function ledOf(outcome: CallOutcome, isHurried: boolean): Led<Uint8Array> {
+/** `isExcused`: see `Led`. */
+function ledOf(outcome: CallOutcome, isExcused: boolean): Led<Uint8Array> {
   switch (outcome.kind) {
     case 'not-sent':
       return { kind: 'refused' };
     case 'lost':
       return { kind: 'lost' };
     case 'timed-out':
-      return { kind: outcome.sent ? 'lost' : 'refused', isHurried };
+      return { kind: outcome.sent ? 'lost' : 'refused', isExcused };
     case 'reply': {
       const { reply } = outcome;
       if (reply.$case === 'keyLed') return ledAnswer(reply.value);
       if (reply.$case !== 'error') return { kind: 'lost' };
       const { kind } = reply.value;
       if (kind === ReplicaError_Kind.KIND_WRONG_LAYOUT) return { kind: 'misplaced' };
-      if (kind === ReplicaError_Kind.KIND_EXPIRED) return { kind: 'refused', isHurried };
+      if (kind === ReplicaError_Kind.KIND_EXPIRED) return { kind: 'refused', isExcused };
       return { kind: kind === ReplicaError_Kind.KIND_STORAGE_FAILED ? 'lost' : 'refused' };
     }
   }

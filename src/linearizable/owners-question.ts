@@ -38,7 +38,7 @@ export interface OwnersQuestionOptions {
   readonly questionOf: (store: number) => AskedOwner['question'];
   readonly deadlineMs: number;
   /** Called when an owner refuses because it has promised this greater round. May also be called after the end. */
-  readonly onRefused: (round: number, leader: Leader | undefined) => void;
+  readonly onRefused: (round: number, leader: Leader | undefined, owner: number) => void;
   readonly onDamaged: (damage: ReportedDamage) => void;
   /**
    * Called when this node's own store has not done what it was asked. If that is known in time, the call comes before the others
@@ -115,7 +115,7 @@ export class OwnersQuestion {
         this.#count(store, answer);
         break;
       case 'refused':
-        onRefused(answer.round, answer.leader);
+        onRefused(answer.round, answer.leader, store);
         break;
       case 'damaged':
         onDamaged({ owner: store, damage: answer.damage });

@@ -290,9 +290,9 @@ export class PartitionLead {
         needs,
         questionOf,
         deadlineMs,
-        onRefused: (round, leader) => {
+        onRefused: (round, leader, owner) => {
           this.#refused(round, leader);
-          onRefused?.();
+          onRefused?.(round, leader, owner);
         },
         onDamaged: (damage) => onDamaged(key, damage),
         onOwnFailure: () => {

@@ -42,3 +42,23 @@ test('a store that abstains promises nothing', () => {
     value: { kind: OwnerAnswer_Kind.KIND_OTHER_STORE },
   });
 });
+
+test('but it answers readers, who ask for no promise', () => {
+  const outcome = { kind: 'done', stamp: 7, floor: 0, record: undefined } as const;
+  const records = { promise: () => expect.unreachable(), answer: () => ({ outcome, stored: undefined }) };
+  const { askOwner } = ownerCalls({
+    records,
+    store: 2,
+    abstains: () => true,
+    placeOf: () => key,
+    partitions: 8,
+  });
+  const kindUnder = (round: number) =>
+    askOwner(AskOwner.fromJSON({ step: AskOwner_Step.STEP_SHOW, store: 2, round }), {
+      node: 'n1',
+      deadlineMs: 100,
+      placedBy: 1,
+    });
+  expect(kindUnder(0)).toMatchObject({ value: { kind: OwnerAnswer_Kind.KIND_DONE, stamp: 7 } });
+  expect(kindUnder(5)).toMatchObject({ value: { kind: OwnerAnswer_Kind.KIND_OTHER_STORE } });
+});

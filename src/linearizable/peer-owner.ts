@@ -170,7 +170,7 @@ function questionOf(call: AskOwner, partitions: number): OwnerQuestion | Promise
     case AskOwner_Step.STEP_PROMISE: {
       const leader = leaderOf(call);
       if (leader === undefined || round === 0 || call.partition >= partitions || call.replication > copiesMax)
-        throw new MalformedError('a promise needs a round, a leader and a partition');
+        throw new MalformedError('a promise needs a round, a leader, a partition and a number of copies');
       return { kind: 'promise', round, leader };
     }
     case AskOwner_Step.STEP_SHOW:

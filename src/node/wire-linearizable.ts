@@ -39,8 +39,8 @@ type Refilled = { readonly storeRefill: Pick<StoreRefill, 'isCopying'> };
  * `PeerServerOptions`.
  */
 const queuedBytesMax = 64 * 2 ** 20;
-/** A node whose last heartbeat is this many intervals old does not lead: one second by default. */
-const heartbeatsMissed = 2;
+/** A node that has missed this many heartbeats does not lead. */
+const heartbeatsMissed = 2.5;
 const nothing = new Uint8Array(0);
 
 export function wireLinearizable(

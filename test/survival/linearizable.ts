@@ -3,7 +3,7 @@
  * each count once, and do revisions grow, as fencing tokens have to?
  */
 
-import { randomBytes } from 'node:crypto';
+import { randomBytes, randomInt } from 'node:crypto';
 import { ClientError } from 'nice-grpc';
 import { pause } from '../chaos/program.ts';
 import type { RealNode } from '../support/real-cluster.ts';
@@ -12,7 +12,12 @@ import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
 import { type NodeFault, nodeFaults, startLinearizable, suffer } from './linearizable-cluster.ts';
 import { waitFor } from './survival-cluster.ts';
 
-const answerWithinMs = 1_000;
+/**
+ * A write that was sent to a silent leader waits until its client gives up. With equal times all clients would do so together, and the
+ * figures would be multiples of that time.
+ */
+const answerMsMin = 500;
+const answerMsMax = 1_000;
 const withoutWriteSeconds = 2;
 /** A request that fails is sent again through the next node, with the same id. After so many attempts its outcome is unknown. */
 const attemptsMax = 10;
@@ -41,15 +46,16 @@ export const linearizable: Campaign = {
           const { leader } = keys[round % count] as AddedKey;
           const number = cluster.nodes.findIndex(({ id }) => id === leader);
           for (const key of keys) key.watch();
+          let withoutMs = 0;
           await suffer(cluster, { fault, number, ms: seconds * 1000 }, () => {
-            const withoutMs = Math.max(...keys.map((key) => key.longestWithoutMs()));
-            const contended = keys.reduce((sum, key) => sum + key.contended, 0);
-            say(
-              `${cluster.node(number).id}, ${fault}: a key without a write for ${Math.round(withoutMs)} ms, ${contended} writes broken off`,
-            );
-            contendedMost = Math.max(contendedMost, contended);
-            longest.set(fault, Math.max(longest.get(fault) ?? 0, withoutMs));
+            withoutMs = Math.max(...keys.map((key) => key.longestWithoutMs()));
           });
+          const contended = keys.reduce((sum, key) => sum + key.contended, 0);
+          say(
+            `${leader}, ${fault}: a key without a write for ${Math.round(withoutMs)} ms, ${contended} writes broken off`,
+          );
+          contendedMost = Math.max(contendedMost, contended);
+          longest.set(fault, Math.max(longest.get(fault) ?? 0, withoutMs));
         }
       }
     } finally {
@@ -181,5 +187,5 @@ class AddedKey {
 }
 
 function withinTime(): { readonly signal: AbortSignal } {
-  return { signal: AbortSignal.timeout(answerWithinMs) };
+  return { signal: AbortSignal.timeout(randomInt(answerMsMin, answerMsMax)) };
 }
