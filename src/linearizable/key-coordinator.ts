@@ -45,7 +45,7 @@ export interface KeyCoordinatorDependencies extends QuorumReadParts {
 
 /** A leader that has been silent for this long counts as dead. */
 const silentMsMax = 1_000;
-/** A call that had less time than this may run out of it at a healthy leader, too. */
+/** Even a healthy leader may miss a deadline that is shorter than this. */
 const hurriedMsMax = 250;
 const pauseMsMax = 50;
 const nothing = new Uint8Array(0);
@@ -61,7 +61,10 @@ interface PassedOperation {
 type Led<Result> =
   | { readonly kind: 'led'; readonly result: Result }
   | { readonly kind: 'not-leading'; readonly leader: KnownLeader }
-  /** The node did nothing. `isExcused`: the time ran out, but the call had little, or the node has answered others since. */
+  /**
+   * The node did nothing. `isExcused`: the call timed out, but that does not count against the node, because the deadline was
+   * short or the node has answered other calls since.
+   */
   | { readonly kind: 'refused'; readonly isExcused?: boolean }
   /** The node did nothing, because it has another cluster map. */
   | { readonly kind: 'misplaced' }
@@ -286,7 +289,7 @@ export class KeyCoordinator implements KeyOperations {
       this.#silences.add(passed, sentMs + silentMsMax);
       const answered = (outcome: CallOutcome): void => {
         const isExcused = timeoutMs < hurriedMsMax || (this.#answeredMs.get(node) ?? 0) > sentMs;
-        // If all calls have little time, only the silence after them shows that the node is gone.
+        // A short call that timed out stays in `#silences`. Otherwise short calls alone would never reveal a dead leader.
         if (outcome.kind !== 'timed-out' || timeoutMs >= hurriedMsMax) this.#silences.delete(passed);
         const led = ledOf(outcome, isExcused);
         if (outcome.kind === 'reply') this.#answeredMs.set(node, env.clock.monotonicMs());
@@ -360,7 +363,7 @@ export class KeyCoordinator implements KeyOperations {
   }
 }
 
-/** For a node that has passed the operation on, and has to find the leader itself. */
+/** Throws NotLeadingError if this node does not lead. The node that passed the operation on then looks for the leader. */
 function resultOfLeader(led: LedHere): KeyResult {
   if (led.kind === 'led') return led.result;
   throw new NotLeadingError(led.leader);

@@ -78,7 +78,7 @@ export class StoreRefill {
     const { env, copy, isAwaitingVote } = this.#deps;
     const isStopped = (): boolean => this.#state === 'stopped' || !isAwaitingVote();
     for (let attempt = 0; attempt < attemptsMax && !isStopped(); attempt++) {
-      // Even the first one waits, because clients wait until everything that follows the map has been told.
+      // The first attempt also uses a timer, so that it does not delay the adoption of the map, which clients wait for.
       await new Promise<void>((resolve) => env.timers.after(attempt === 0 ? 0 : retryMs, resolve));
       if (isStopped() || (await copy(isStopped))) return;
     }

@@ -100,11 +100,11 @@ function alarmsOf(parts: NodeParts, config: Config, unreadyReason: string | unde
 }
 
 function reasonWithoutVote({ storeRefill, levelStore }: NodeParts): string {
-  if (storeRefill.isCopying) return 'it copies them';
+  if (storeRefill.isCopying) return 'it is still copying them';
   const { uncompared, isLevel } = levelStore;
   if (uncompared.length > 0) return `it has to be compared with ${uncompared.join(', ')}`;
   if (isLevel) return 'it waits for the next cluster map';
-  return 'most owners of some keys have lost their stores; kindred cluster recover accepts that';
+  return 'most owners of some keys have lost their data. To accept that loss, run kindred cluster recover';
 }
 
 /** An alarm is raised when hints fill more than this part of their bound. */

@@ -34,7 +34,7 @@ export class CopyPace {
   readonly #deps: CopyPaceDependencies;
   readonly #tokens: TokenBucket;
   #look: { readonly atMs: number; readonly calls: number };
-  /** Until the first count is known, clients get the benefit of the doubt. */
+  /** True until calls have been counted for the first time. */
   #hasClients = true;
 
   constructor(dependencies: CopyPaceDependencies, { keysPerSecond, isUrgent }: CopyPaceOptions) {
