@@ -12,7 +12,7 @@ import {
   type Version,
   type WriteReport,
 } from '../gen/kindred/v1/types.ts';
-import { previewBytes, toBase64Url, toJsonBytes } from './bytes-text.ts';
+import { previewBytes, previewValue, toBase64Url, toJsonBytes } from './bytes-text.ts';
 import { mergedJson, mergedLines } from './merged-text.ts';
 
 const noBytes = new Uint8Array(0);
@@ -64,9 +64,9 @@ export function dataOf(version: Version): Uint8Array | undefined {
 
 /** `"red"`, or `(deleted)`. */
 export function bodyPreview(version: Version, length?: number): string {
-  if (version.body?.$case === 'merged') return mergedLines(version.body.value).join('; ');
+  if (version.body?.$case === 'merged') return mergedLines(version.body.value, length).join('; ');
   const data = dataOf(version);
-  return data === undefined ? '(deleted)' : previewBytes(data, length);
+  return data === undefined ? '(deleted)' : previewValue(data, length);
 }
 
 /** A dot in JSON answers. */

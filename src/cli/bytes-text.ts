@@ -1,5 +1,6 @@
 /** Keys and values are bytes; people type and read text. How one becomes the other, and what may reach a terminal. */
 
+import { escapeControls, hasControls } from '../core/control-characters.ts';
 import { UsageError } from './terminal.ts';
 
 /** How bytes are written on the command line. */
@@ -62,8 +63,7 @@ export function formatBytes(bytes: Uint8Array, encoding: 'base64' | 'hex'): stri
 
 /** Whether the text may go to a terminal as it is: no control character but line ends and tabs, which could move the cursor. */
 export function isPlainText(text: string): boolean {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: control characters are what is looked for
-  return !/[\u0000-\u0008\u000b-\u001f\u007f-\u009f]/.test(text);
+  return !hasControls(text);
 }
 
 /** `1 byte`, `20 bytes`. */
@@ -85,18 +85,36 @@ export function roundBytesText(count: number): string {
 
 const largeUnits = ['kB', 'MB', 'GB', 'TB'];
 
-/** Bytes for people, on one line: quoted text, or hex, cut to about `length` characters with the size told. */
-export function previewBytes(bytes: Uint8Array, length = 60): string {
+/** Bytes for people, on one line: quoted text, or hex. With `length`, a longer result is truncated and followed by the size. */
+export function previewBytes(bytes: Uint8Array, length: number = Number.POSITIVE_INFINITY): string {
   const text = decodeText(bytes);
-  const whole = text === undefined ? `0x${formatBytes(bytes, 'hex')}` : quote(text);
+  return truncated(text === undefined ? `0x${formatBytes(bytes, 'hex')}` : quote(text), bytes, length);
+}
+
+/** Like {@link previewBytes}, but prints a JSON object or array as JSON instead of as a quoted string. */
+export function previewValue(bytes: Uint8Array, length: number = Number.POSITIVE_INFINITY): string {
+  const text = decodeText(bytes);
+  if (text === undefined || !isJsonDocument(text)) return previewBytes(bytes, length);
+  // Valid JSON has line breaks and tabs only between tokens. Parsing and printing it again would round large numbers.
+  return truncated(escapeControls(text.trim().replace(/[\n\r\t][ \n\r\t]*/g, ' ')), bytes, length);
+}
+
+function isJsonDocument(text: string): boolean {
+  if (!/^\s*[[{]/.test(text)) return false;
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function truncated(whole: string, bytes: Uint8Array, length: number): string {
   if (whole.length <= length) return whole;
   return `${[...whole].slice(0, length - 1).join('')}… (${bytesText(bytes.length)})`;
 }
 
-function quote(text: string): string {
-  // JSON leaves the C1 controls and DEL as they are, and terminals obey some of them.
-  return JSON.stringify(text).replace(
-    /[\u007f-\u009f\u2028\u2029\u202a-\u202e\u2066-\u2069]/g,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
+/** The text in double quotes, on one line, with all control characters escaped. */
+export function quote(text: string): string {
+  return escapeControls(JSON.stringify(text));
 }

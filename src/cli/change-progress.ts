@@ -6,7 +6,7 @@ import { clusterStatusJson, endText, progressText } from './cluster-text.ts';
 import { CLIENT_EXIT } from './exit-code.ts';
 import type { ConnectionFlags } from './request-options.ts';
 import { clusterCommand } from './suggested-command.ts';
-import type { Terminal } from './terminal.ts';
+import { redrawLine, type Terminal } from './terminal.ts';
 import { type WatchOptions, watchChange } from './watch-change.ts';
 
 /** How often a watch looks for progress. */
@@ -35,7 +35,7 @@ export async function watchToEnd(
   const show = (now: ClusterStatus): void => {
     if (flags.json === true) return;
     if (terminal.errIsTerminal) {
-      terminal.err(`\r\u001b[K${progressText(now).slice(0, terminal.columns - 1)}`);
+      redrawLine(terminal, progressText(now));
       return;
     }
     const key = `${now.mapNumber} ${now.waitsFor.join()}`;
@@ -57,7 +57,7 @@ export async function watchToEnd(
   }
   if (flags.json === true) terminal.out(`${JSON.stringify(clusterStatusJson(status))}\n`);
   else {
-    if (terminal.errIsTerminal) terminal.err('\r\u001b[K');
+    if (terminal.errIsTerminal) redrawLine(terminal, '');
     terminal.out(`${endText(status)}\n`);
   }
   return status.change?.state === ClusterChange_State.STATE_ABORTED ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;

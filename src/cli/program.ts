@@ -2,7 +2,7 @@
 
 import { damagedArgument } from './argument-text.ts';
 import { CLIENT_EXIT } from './exit-code.ts';
-import type { Terminal } from './terminal.ts';
+import { escapingTerminal, type Terminal } from './terminal.ts';
 
 /** What the process knows of the program. */
 export interface ProgramOptions {
@@ -11,12 +11,13 @@ export interface ProgramOptions {
   readonly commandLine?: () => Uint8Array | undefined;
 }
 
-/** Runs `kindred` with these arguments (without the program's own name). Returns the exit code; prints to `terminal` only. */
+/** Runs `kindred` with these arguments (without the program's own name). Returns the exit code; prints only to `streams`. */
 export async function runKindred(
   args: readonly string[],
-  terminal: Terminal,
+  streams: Terminal,
   { version, commandLine = () => undefined }: ProgramOptions,
 ): Promise<number> {
+  const terminal = escapingTerminal(streams);
   const damaged = damagedArgument(args, commandLine);
   if (damaged !== undefined) {
     const message =

@@ -1,7 +1,7 @@
 /** One line on the terminal that tells how far something is. */
 
 import { grouped } from '../core/coordinator/failure.ts';
-import type { Terminal } from './terminal.ts';
+import { redrawLine, type Terminal } from './terminal.ts';
 
 const everyMs = 200;
 
@@ -20,11 +20,11 @@ export class ProgressLine {
     const nowMs = performance.now();
     if (!this.#isShown || nowMs - this.#shownMs < everyMs) return;
     this.#shownMs = nowMs;
-    this.#terminal.err(`\r\u001b[K${text().slice(0, this.#terminal.columns - 1)}`);
+    redrawLine(this.#terminal, text());
   }
 
   clear(): void {
-    if (this.#isShown && this.#shownMs > 0) this.#terminal.err('\r\u001b[K');
+    if (this.#isShown && this.#shownMs > 0) redrawLine(this.#terminal, '');
     this.#shownMs = 0;
   }
 }

@@ -16,8 +16,14 @@ export interface RepeatedFlags {
   readonly hex?: boolean;
 }
 
-/** `word` as a POSIX shell, bash, zsh and fish read it back. */
+/** `word` as a POSIX shell, bash, zsh and fish read it back. Control characters need `$'...'`, which only bash and zsh read. */
 export function shellWord(word: string): string {
+  if (!isPlainText(word)) {
+    const escaped = word.replace(/[^ -&(-[\]-~]+/g, (run) =>
+      Buffer.from(run).toString('hex').replace(/../g, '\\x$&'),
+    );
+    return `$'${escaped}'`;
+  }
   return /^[A-Za-z0-9_./:@%+,-][A-Za-z0-9_./:@%+,=-]*$/.test(word)
     ? word
     : `'${word.replaceAll("'", `'\\''`)}'`;

@@ -5,6 +5,7 @@ import Table from 'cli-table3';
 import type { Version } from '../gen/kindred/v1/types.ts';
 import { bodyPreview, dataOf, dotsOf, ReplicaNames, timestampText } from './answer-text.ts';
 import { bytesText } from './bytes-text.ts';
+import type { Terminal } from './terminal.ts';
 
 /**
  * Rows under a head, without borders, columns as wide as they must be. Colour is left to the caller. Where a line would be longer
@@ -17,7 +18,10 @@ export function plainTable(
 ): string {
   const table = wideTable(head, rows);
   const width = Math.max(...table.split('\n').map((line) => stripVTControlCharacters(line).length));
-  if (width <= columns) return table;
+  return width <= columns ? table : paragraphs(head, rows);
+}
+
+function paragraphs(head: readonly string[], rows: readonly (readonly string[])[]): string {
   const labelWidth = Math.max(...head.slice(1).map((label) => label.length));
   const paragraph = ([title = '', ...cells]: readonly string[]): string => {
     const lines = cells.map((cell, index) =>
@@ -66,11 +70,14 @@ const SIBLING_COLUMNS_MIN = 26;
  * Versions side by side, with dots, clocks and times; one below the other where `columns` is too narrow for that.
  * Values are quoted, so that nothing in them can reach the terminal as a command.
  */
-export function siblingTable(versions: readonly Version[], columns: number): string {
+export function siblingTable(
+  versions: readonly Version[],
+  { columns, outIsTerminal }: Pick<Terminal, 'columns' | 'outIsTerminal'>,
+): string {
   const names = new ReplicaNames(dotsOf(versions));
   const labels = ['value', 'size', 'dot', 'clock', 'written', 'expires'];
-  const fields = (version: Version, width: number): string[] => [
-    bodyPreview(version, Math.max(width * 8, 200)),
+  const fields = (version: Version, length?: number): string[] => [
+    bodyPreview(version, length),
     dataOf(version) === undefined ? '-' : bytesText(dataOf(version)?.length ?? 0),
     names.dot(version.dot),
     names.clock(version),
@@ -83,6 +90,11 @@ export function siblingTable(versions: readonly Version[], columns: number): str
   const style = { head: [], border: [] };
   const sideBySide = each >= SIBLING_COLUMNS_MIN;
   const width = sideBySide ? Math.min(each, 60) : Math.max(columns - labelColumns - 3, SIBLING_COLUMNS_MIN);
+  // A cell would wrap or truncate a long value, and a pipe or file must receive it in one piece.
+  if (!outIsTerminal && versions.some((version) => bodyPreview(version).length > width - 2)) {
+    const rows = versions.map((version, index) => [`[${index + 1}]`, ...fields(version)]);
+    return paragraphs(['', ...labels], rows);
+  }
   const group = (from: number, members: readonly Version[]): string => {
     const table = new Table({
       head: ['', ...members.map((_, index) => `[${from + index + 1}]`)],
@@ -91,7 +103,7 @@ export function siblingTable(versions: readonly Version[], columns: number): str
       wrapOnWordBoundary: false,
       style,
     });
-    const all = members.map((member) => fields(member, width));
+    const all = members.map((member) => fields(member, Math.max(width * 8, 200)));
     for (const [row, label] of labels.entries()) table.push([label, ...all.map((one) => one[row] ?? '')]);
     return table.toString();
   };

@@ -2,16 +2,19 @@
 
 import { once } from 'node:events';
 import type { Readable } from 'node:stream';
+import { escapeControls } from '../core/control-characters.ts';
 
 /** Standard streams, environment, and the width to print for. */
 export interface Terminal {
   readonly stdin: Readable & { readonly isTTY?: boolean };
-  /** Answers go here, and nothing else. */
+  /** Writes results to standard output. Control characters in a string are escaped; bytes are written unchanged. */
   out(text: string | Uint8Array): void;
   /** Resolves when whoever reads the answers has taken enough for more. Missing: at any time. For answers without an end. */
   outTaken?(): Promise<unknown>;
-  /** Notes and errors for people go here. */
+  /** Writes notes and errors for people to standard error. Control characters are escaped. */
   err(text: string): void;
+  /** The same streams without escaping, for colors and cursor movement. Undefined if this terminal doesn't escape. */
+  readonly unescaped?: Pick<Terminal, 'out' | 'err'>;
   readonly outIsTerminal: boolean;
   readonly errIsTerminal: boolean;
   /** Columns to print for. */
@@ -37,6 +40,43 @@ export function processTerminal(): Terminal {
     columns: process.stdout.columns || 100,
     environment: process.env,
   };
+}
+
+/** Wraps a terminal so that keys, names and messages from other users can't send it commands. Every command prints through this. */
+export function escapingTerminal(terminal: Terminal): Terminal {
+  return {
+    get stdin() {
+      return terminal.stdin;
+    },
+    out: (text) => terminal.out(typeof text === 'string' ? escapeControls(text) : text),
+    outTaken: async () => await terminal.outTaken?.(),
+    err: (text) => terminal.err(escapeControls(text)),
+    unescaped: terminal,
+    outIsTerminal: terminal.outIsTerminal,
+    errIsTerminal: terminal.errIsTerminal,
+    columns: terminal.columns,
+    environment: terminal.environment,
+  };
+}
+
+/** The streams for Kindred's own colors and cursor movement. The caller must escape any other text that it writes to them. */
+export function unescaped(terminal: Terminal): Pick<Terminal, 'out' | 'err'> {
+  return terminal.unescaped ?? terminal;
+}
+
+/** Prints a document that a program will read back, such as an export. A pipe or file receives the exact text. */
+export function printData(terminal: Terminal, text: string): void {
+  terminal.out(terminal.outIsTerminal ? text : Buffer.from(text));
+}
+
+/** Replaces the current line of standard error, which must be a terminal. An empty text clears the line. */
+export function redrawLine(terminal: Terminal, text: string): void {
+  unescaped(terminal).err(`\r\u001b[K${escapeControls(text).slice(0, terminal.columns - 1)}`);
+}
+
+/** How many characters of a value to print: `length` on a terminal, and all of them to a pipe or file. */
+export function previewLength({ outIsTerminal }: Pick<Terminal, 'outIsTerminal'>, length: number): number {
+  return outIsTerminal ? length : Number.POSITIVE_INFINITY;
 }
 
 /** How long a line may be. Programs that read a pipe get whole tables. */

@@ -2,6 +2,7 @@
 
 import pino from 'pino';
 import { prettyFactory } from 'pino-pretty';
+import { escapeControls } from '../core/control-characters.ts';
 
 /** Writes events. `logger.info({ peer }, 'peer is back')`: fields first, then a sentence without values in it. */
 export type Logger = pino.Logger;
@@ -30,7 +31,8 @@ export function createLogger(
     formatters: { level: (label) => ({ level: label }) },
     serializers: { error: pino.stdSerializers.errWithCause, err: pino.stdSerializers.errWithCause },
   };
-  if (config.format === 'json') return pino(settings, { write: (line) => target.write(line) });
+  if (config.format === 'json')
+    return pino(settings, { write: (line) => target.write(escapeControls(line)) });
   // Not the stream of pino-pretty: it writes later, and falls silent for good after the first closed pipe.
   const readable = prettyFactory({
     colorize: options.color ?? false,
@@ -40,7 +42,12 @@ export function createLogger(
     errorLikeObjectKeys: ['error', 'err'],
     singleLine: true,
   });
-  return pino(settings, { write: (line) => target.write(readable(line)) });
+  return pino(settings, { write: (line) => target.write(readable(JSON.parse(line, escapeStrings))) });
+}
+
+/** Fields and error messages can contain text from clients, and the log may go to a terminal. */
+function escapeStrings(_name: string, value: unknown): unknown {
+  return typeof value === 'string' ? escapeControls(value) : value;
 }
 
 /** A logger that writes nothing: for tests and tools. */

@@ -10,7 +10,7 @@ import { CLIENT_EXIT } from '../exit-code.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { clusterCommand } from '../suggested-command.ts';
-import { lineColumns, UsageError } from '../terminal.ts';
+import { lineColumns, printData, UsageError } from '../terminal.ts';
 import { askClusterStatus } from '../watch-change.ts';
 
 type Pair = readonly [id: string, value: string];
@@ -185,7 +185,7 @@ function addExportCommand(cluster: Command, context: CommandContext): void {
       );
       // Loaded only here, because it takes its time.
       const { stringify } = await import('yaml');
-      terminal.out(flags.json === true ? `${configuration}\n` : stringify(JSON.parse(configuration)));
+      printData(terminal, flags.json === true ? `${configuration}\n` : stringify(JSON.parse(configuration)));
       return { exit: CLIENT_EXIT.ok };
     });
   });

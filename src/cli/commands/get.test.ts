@@ -47,7 +47,7 @@ test('get gives a terminal a line, and no control characters', async () => {
   node.answers.get = () => found('\u001b[2J');
   const result = await run(['get', 'k'], { terminal: true });
   expect(result.out).toBe('G1sySg==\n');
-  expect(result.err).toContain('4 bytes that are no plain text');
+  expect(result.err).toContain('4 bytes shown as base64');
 });
 
 test('keys and values in base64 and hex', async () => {

@@ -12,7 +12,7 @@ import {
   stateText,
   timestampText,
 } from '../answer-text.ts';
-import { bytesText, decodeText, formatBytes, isPlainText, toBase64Url } from '../bytes-text.ts';
+import { bytesText, decodeText, formatBytes, isPlainText, quote, toBase64Url } from '../bytes-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { mergedLines } from '../merged-text.ts';
 import { addReadOptions, encodingOf, keyOf, type ReadFlags, readOptionsOf } from '../request-options.ts';
@@ -32,7 +32,10 @@ export function addGetCommand(program: Command, context: CommandContext): void {
         .choices(['all', 'latest', 'fail'])
         .default('all'),
     )
-    .option('-v, --verbose', 'tell dot, clock, context and report on standard error')
+    .option(
+      '-v, --verbose',
+      'print the content type, metadata, dot, clock, context and read report on standard error',
+    )
     .action(async (keyText: string, flags: ReadFlags & { verbose?: boolean }) => {
       await runClientCommand(
         context,
@@ -76,7 +79,7 @@ async function printGet(
       break;
     case 'conflict':
       // Loaded only now, because most answers have no table.
-      terminal.out((await import('../table.ts')).siblingTable(answer.versions, terminal.columns));
+      terminal.out((await import('../table.ts')).siblingTable(answer.versions, terminal));
       terminal.err(
         `conflict: ${answer.versions.length} versions raced. Choose or merge: ${keyCommand('resolve', keyText, flags)}\n` +
           `or put the result yourself, with --context ${toBase64Url(answer.context)}\n`,
@@ -87,6 +90,13 @@ async function printGet(
   }
   if (flags.verbose !== true) return;
   if (state === 'found' && version !== undefined) {
+    const value = version.body?.$case === 'value' ? version.body.value : undefined;
+    // A pipe gets the value without a line break, and standard error may go to the same place.
+    const isRaw = value !== undefined && !terminal.outIsTerminal && encodingOf(flags) === 'text';
+    if (isRaw && value.data.at(-1) !== 0x0a) terminal.err('\n');
+    if (value?.contentType) terminal.err(`type     ${value.contentType}\n`);
+    for (const [name, text] of Object.entries(value?.metadata ?? {}))
+      terminal.err(`metadata ${name}=${quote(text)}\n`);
     terminal.err(`dot      ${names.dot(version.dot)}\nclock    ${names.clock(version)}\n`);
     if (version.writtenAt !== undefined) terminal.err(`written  ${timestampText(version.writtenAt)}\n`);
     if (version.expireTime !== undefined) terminal.err(`expires  ${timestampText(version.expireTime)}\n`);
@@ -112,7 +122,7 @@ function printValue(terminal: Terminal, flags: ReadFlags, data: Uint8Array): voi
   else {
     terminal.out(`${formatBytes(data, 'base64')}\n`);
     terminal.err(
-      `${bytesText(data.length)} that are no plain text, shown as base64; write them to a file with > FILE\n`,
+      `${bytesText(data.length)} shown as base64, because the value is not plain text. To save the exact bytes, add > FILE\n`,
     );
   }
 }

@@ -23,7 +23,7 @@ import { addConnectionOptions, type ConnectionFlags } from '../request-options.t
 import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { clusterCommand } from '../suggested-command.ts';
 import { plainTable } from '../table.ts';
-import { lineColumns, type Terminal } from '../terminal.ts';
+import { lineColumns, type Terminal, unescaped } from '../terminal.ts';
 
 interface RepairFlags extends ConnectionFlags {
   readonly dryRun?: boolean;
@@ -257,7 +257,8 @@ async function cancelAll(
 function progress(repairs: readonly NodeRepair[], shown: number, terminal: Terminal, clear = false): number {
   const back = shown === 0 ? '' : `\u001b[${shown}A\u001b[0J`;
   const lines = clear ? [] : repairs.map(progressLine);
-  terminal.err(back + lines.map((line) => `${line.slice(0, terminal.columns - 1)}\n`).join(''));
+  unescaped(terminal).err(back);
+  terminal.err(lines.map((line) => `${line.slice(0, terminal.columns - 1)}\n`).join(''));
   return lines.length;
 }
 

@@ -10,6 +10,7 @@ import { CLIENT_EXIT } from '../exit-code.ts';
 import { addKeyOptions, type KeyFlags, keyOf } from '../request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { plainTable } from '../table.ts';
+import { previewLength, type Terminal } from '../terminal.ts';
 
 /** Adds the commands to `program`. */
 export function addReplicaCommands(program: Command, context: CommandContext): void {
@@ -27,7 +28,9 @@ export function addReplicaCommands(program: Command, context: CommandContext): v
           node.call(DiagnosticServiceDefinition, 'inspectKey', { key, includeData: true }),
         );
         terminal.out(
-          flags.json === true ? `${JSON.stringify(inspectJson(key, answer))}\n` : inspectText(answer),
+          flags.json === true
+            ? `${JSON.stringify(inspectJson(key, answer))}\n`
+            : inspectText(answer, terminal),
         );
         return { exit: CLIENT_EXIT.ok };
       },
@@ -93,7 +96,7 @@ function inspectJson(key: Key, answer: InspectKeyResponse): object {
   };
 }
 
-function inspectText(answer: InspectKeyResponse): string {
+function inspectText(answer: InspectKeyResponse, terminal: Terminal): string {
   const names = new ReplicaNames(
     dotsOf([...answer.merged, ...answer.replicas.flatMap((view) => view.versions)]),
   );
@@ -105,10 +108,12 @@ function inspectText(answer: InspectKeyResponse): string {
     return view.versions.map((version, index) => [
       ...(index === 0 ? head : ['', '', '', '']),
       names.dot(version.dot),
-      bodyPreview(version, 40),
+      bodyPreview(version, previewLength(terminal, 40)),
     ]);
   });
-  const merged = answer.merged.map((version) => `  ${names.dot(version.dot)}  ${bodyPreview(version, 60)}`);
+  const merged = answer.merged.map(
+    (version) => `  ${names.dot(version.dot)}  ${bodyPreview(version, previewLength(terminal, 60))}`,
+  );
   return [
     plainTable(['node', 'role', 'state', 'bytes', 'dot', 'value'], rows),
     merged.length === 0 ? 'merged: nothing\n' : `merged:\n${merged.join('\n')}\n`,

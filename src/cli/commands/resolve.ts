@@ -208,7 +208,7 @@ async function tellOutcome(
     };
     terminal.out(`${JSON.stringify(answer)}\n`);
   } else if (conflict && raced !== undefined) {
-    terminal.out(siblingTable(raced, terminal.columns));
+    terminal.out(siblingTable(raced, terminal));
     terminal.err(
       `your ${deleted ? 'deletion' : 'value'} is stored, and others were written meanwhile: nothing is lost, ${raced.length} versions stand side by side. ` +
         `Resolve again: ${keyCommand('resolve', keyText, flags)}\n`,
@@ -234,7 +234,7 @@ async function choose(
   if (flags.choose !== undefined) return chosen(versions, flags.choose);
   if (flags.edit === true) return edit(terminal, versions, flags.allowEmpty === true);
   if (flags.json === true) return { kind: 'none' };
-  terminal.out(siblingTable(versions, terminal.columns));
+  terminal.out(siblingTable(versions, terminal));
   if (terminal.stdin.isTTY !== true) return { kind: 'none' };
   return ask(terminal, keyText, versions, flags.allowEmpty === true);
 }
@@ -312,7 +312,7 @@ async function ask(
       if (word === 'u') return pick('union', versions);
       const version = versions[Number(word) - 1];
       if (/^\d+$/.test(word) && version !== undefined) {
-        terminal.err(`taking ${bodyPreview(version)}\n`);
+        terminal.err(`taking ${bodyPreview(version, 60)}\n`);
         return valueOfVersion(version);
       }
     }

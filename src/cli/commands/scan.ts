@@ -49,7 +49,6 @@ interface ScanFlags extends KeyFlags, StrengthFlags {
   readonly groups?: boolean;
 }
 
-const previewLength = 200;
 const noBytes = new Uint8Array(0);
 
 /** Adds both commands to `program`. */
@@ -209,10 +208,10 @@ class Rows {
             : [groupKey];
     const encoding = encodingOf(this.#flags);
     if (result !== undefined) {
-      const length = Math.min(previewLength, lineColumns(this.#terminal));
+      const length = lineColumns(this.#terminal);
       const values = result.versions.map((version) => bodyPreview(version, length)).join(' | ');
       const shown = names.map((bytes) =>
-        encoding === 'text' ? previewBytes(bytes, Number.POSITIVE_INFINITY) : formatBytes(bytes, encoding),
+        encoding === 'text' ? previewBytes(bytes) : formatBytes(bytes, encoding),
       );
       return `${shown.join(' ')}: ${values}`;
     }
@@ -220,7 +219,7 @@ class Rows {
     if (encoding !== 'text') return names.map((bytes) => formatBytes(bytes, encoding)).join('\t');
     const texts = names.map(plainTextOf);
     if (texts.includes(undefined)) this.#quoted++;
-    return names.map((bytes, at) => texts[at] ?? previewBytes(bytes, Number.POSITIVE_INFINITY)).join('\t');
+    return names.map((bytes, at) => texts[at] ?? previewBytes(bytes)).join('\t');
   }
 }
 

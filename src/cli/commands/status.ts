@@ -1,6 +1,7 @@
 /** `kindred status`: all nodes, how each of them sees the others, and what needs attention. */
 
 import type { Command } from 'commander';
+import { escapeControls } from '../../core/control-characters.ts';
 import { bytesText } from '../bytes-text.ts';
 import type { ClusterClient } from '../client.ts';
 import { clusterStatus, type NodeReport, type PeerReport, type StatusReport } from '../cluster-status.ts';
@@ -12,7 +13,7 @@ import { failureJson, failureText } from '../failure-text.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { plainTable } from '../table.ts';
-import { lineColumns, type Terminal, UsageError } from '../terminal.ts';
+import { lineColumns, redrawLine, type Terminal, UsageError, unescaped } from '../terminal.ts';
 
 interface StatusFlags extends ConnectionFlags {
   /** `true`: without an interval. */
@@ -55,7 +56,7 @@ export async function watchStatus(
   for (let round = 1; ; round++) {
     try {
       const report = await askStatus(client, flags, terminal);
-      if (terminal.outIsTerminal && flags.json !== true) terminal.out(clearScreen);
+      if (terminal.outIsTerminal && flags.json !== true) unescaped(terminal).out(clearScreen);
       exit = show(report, flags, terminal);
     } catch (error) {
       if (!(error instanceof CallFailure)) throw error;
@@ -86,18 +87,23 @@ async function askStatus(
   if (!terminal.errIsTerminal || flags.json === true) return await clusterStatus(client);
   return await clusterStatus(client, (waitingFor) => {
     const text = waitingFor.length === 0 ? '' : `waiting for ${waitingFor.join(', ')} ...`;
-    terminal.err(`\r\u001b[K${text.slice(0, terminal.columns - 1)}`);
+    redrawLine(terminal, text);
   });
 }
 
 const clearScreen = '\u001b[2J\u001b[H';
 
 function show(report: StatusReport, flags: ConnectionFlags, terminal: Terminal): number {
-  const colors = colorsOf(terminal);
-  terminal.out(
-    flags.json === true ? `${JSON.stringify(report)}\n` : statusText(report, colors, lineColumns(terminal)),
-  );
+  if (flags.json === true) terminal.out(`${JSON.stringify(report)}\n`);
+  else unescaped(terminal).out(statusText(escapedReport(report), colorsOf(terminal), lineColumns(terminal)));
   return report.healthy ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
+}
+
+/** The status text has colors, so the strings in the report are escaped before it is formatted. */
+function escapedReport(report: StatusReport): StatusReport {
+  return JSON.parse(JSON.stringify(report), (_, value) =>
+    typeof value === 'string' ? escapeControls(value) : value,
+  );
 }
 
 function statusText(report: StatusReport, colors: Colors, columns: number): string {

@@ -1,5 +1,6 @@
 /** The logs of several nodes as one that people can read: JSON lines in, one coloured line each out. */
 
+import { escapeControls } from '../../core/control-characters.ts';
 import type { Colors } from '../colors.ts';
 
 /** Functions that colour text, or leave it as it is. */
@@ -24,7 +25,7 @@ export function lineFormatter(
 
 function formatLine(line: string, colors: Colors): string {
   const event = parseEvent(line);
-  if (event === undefined) return line;
+  if (event === undefined) return escapeControls(line);
   const { time, level, msg, node: _node, error, err, ...fields } = event;
   const clock = typeof time === 'string' ? `${colors.dim(time.slice(11, 23))} ` : '';
   const name =
@@ -32,7 +33,7 @@ function formatLine(line: string, colors: Colors): string {
   const rest = Object.entries(fields)
     .map(
       ([field, value]) =>
-        ` ${colors.dim(`${field}=`)}${typeof value === 'string' ? value : JSON.stringify(value)}`,
+        ` ${colors.dim(`${field}=`)}${typeof value === 'string' ? value : escapeControls(JSON.stringify(value))}`,
     )
     .join('');
   const failure = messageOf(error ?? err);
@@ -42,7 +43,9 @@ function formatLine(line: string, colors: Colors): string {
 function parseEvent(line: string): Record<string, unknown> | undefined {
   if (!line.startsWith('{')) return undefined;
   try {
-    return JSON.parse(line) as Record<string, unknown>;
+    return JSON.parse(line, (_, value) =>
+      typeof value === 'string' ? escapeControls(value) : value,
+    ) as Record<string, unknown>;
   } catch {
     // Not ours (a library printed it): shown as it came.
     return undefined;
