@@ -173,13 +173,10 @@ measuring(
   ),
 );
 
-measuring('earlier', 'gets and puts beside those of the last release, in ten pairs; four minutes')
-  .option(
-    '--commits <list>',
-    'beside these commits instead',
-    (text) => text.split(','),
-    untaggedReleases.slice(-1),
-  )
+measuring('earlier', 'gets and puts compared with each earlier release, in ten rounds; six minutes')
+  .option('--commits <list>', 'beside these commits instead', (text) => text.split(','), [
+    ...untaggedReleases,
+  ])
   .action((flags: CommonFlags & { commits: string[] }) =>
     withSession(flags, (session) =>
       runEarlier(session, {

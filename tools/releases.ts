@@ -4,8 +4,20 @@ import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { root, runCommand } from './command.ts';
 
-/** Commits that count as released though they have no tag: clients were written against them, and clusters run them. */
-export const untaggedReleases: readonly string[] = ['f6aae6c7d25665f4d9baacd61c09d9657259d396'];
+/** The commit of each release, oldest first. These commits have no tags, and 0.2.0 reports its version as 0.1.0. */
+export const releaseCommits = {
+  '0.1.0': 'f6aae6c7d25665f4d9baacd61c09d9657259d396',
+  '0.2.0': '4abf4625f397712aa2e8f95f8bcbdf7fc3f50b26',
+} as const;
+
+/** The version number of an earlier release. */
+export type Release = keyof typeof releaseCommits;
+
+/** The versions of all earlier releases, oldest first. */
+export const releases: readonly Release[] = Object.keys(releaseCommits) as Release[];
+
+/** The commits of all earlier releases, oldest first. */
+export const untaggedReleases: readonly string[] = Object.values(releaseCommits);
 
 /**
  * A folder with the sources of a release, made once and kept in `.releases`: inside this checkout, so that they find its installed

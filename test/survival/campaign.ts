@@ -1,5 +1,7 @@
 /** What a survival campaign is, and what it says at its end: figures, each with what was promised. */
 
+import type { Release } from '../../tools/releases.ts';
+
 /** One thing that was measured. */
 export interface Figure {
   readonly what: string;
@@ -22,6 +24,8 @@ export interface CampaignOptions {
   readonly increments?: number;
   /** How many clients, where that can be chosen. */
   readonly clients?: number;
+  /** The release that an upgrade starts from. */
+  readonly from?: Release;
   readonly seed: number;
   /** Hears a line at a time what is going on. */
   readonly say: (line: string) => void;

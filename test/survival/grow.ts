@@ -1,6 +1,6 @@
 /** The members of a cluster change while clients read and write, as operators change them. */
 
-import { checkoutOfRelease, untaggedReleases } from '../../tools/releases.ts';
+import { checkoutOfRelease, type Release, releaseCommits, releases } from '../../tools/releases.ts';
 import type { RealNode } from '../support/real-cluster.ts';
 import type { Campaign } from './campaign.ts';
 import { GrowingWorld } from './growing-world.ts';
@@ -50,10 +50,10 @@ export const growResize: Campaign = {
 export const growUpgraded: Campaign = {
   name: 'grow --upgrade',
   describes:
-    'a cluster of the last release is upgraded node by node, with its data and its file, and grows by one node',
+    'a cluster of an earlier release is upgraded node by node, with its data and its file, and grows by one node',
   defaults: { seconds: 5, keys: 5_000, rounds: 1, nodes: 3 },
   async run(options) {
-    const checkout = await checkoutOfRelease(untaggedReleases.at(-1) as string);
+    const checkout = await checkoutOfRelease(releaseCommits[options.from ?? (releases.at(-1) as Release)]);
     await using cluster = await SurvivalCluster.start({ ...options, checkout, withFile: true });
     await using world = await GrowingWorld.start(cluster, options);
     for (const number of cluster.nodes.keys()) await replaceProgram(cluster, number, present, options.say);

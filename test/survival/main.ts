@@ -5,6 +5,7 @@
 
 import { availableParallelism, loadavg } from 'node:os';
 import { parseArgs } from 'node:util';
+import { releases } from '../../tools/releases.ts';
 import { removeDeadRuns } from '../chaos/run-directory.ts';
 import { antiEntropy, hints } from './absence.ts';
 import { busy } from './busy.ts';
@@ -61,6 +62,7 @@ ${campaigns.map(({ name, describes }) => `  ${name.padEnd(15)} ${describes}`).jo
   --rounds N     how often
   --increments N how many increments (count)
   --clients N    how many clients (count, exact, linearizable, lock)
+  --from VERSION the release to upgrade from: ${releases.join(' or ')} (upgrade: each of them; grow --upgrade: the newest)
   --nodes N      3 to 9 (5; grow begins with 3)
   --engine KIND  lsm or btree (lsm)
   --seed N       of what is drawn (1)
@@ -126,6 +128,7 @@ function choose(args: readonly string[]) {
       increments: { type: 'string' },
       clients: { type: 'string' },
       nodes: { type: 'string' },
+      from: { type: 'string' },
       resize: { type: 'boolean', default: false },
       upgrade: { type: 'boolean', default: false },
       engine: { type: 'string', default: 'lsm' },
@@ -136,6 +139,8 @@ function choose(args: readonly string[]) {
   if (values.help) return undefined;
   if (values.engine !== 'lsm' && values.engine !== 'btree') throw new Error('--engine: lsm or btree');
   if (values.resize && values.upgrade) throw new Error('--resize or --upgrade, not both');
+  const from = releases.find((release) => release === values.from);
+  if (values.from !== from) throw new Error(`--from: ${releases.join(' or ')}`);
   const variant = values.resize ? ' --resize' : values.upgrade ? ' --upgrade' : '';
   const named = positionals.map((positional) => {
     const name = `${positional}${variant}`;
@@ -165,6 +170,7 @@ function choose(args: readonly string[]) {
     },
     common: {
       engine: values.engine,
+      ...(from !== undefined && { from }),
       seed: number('seed', values.seed) ?? 1,
     } as const,
   };

@@ -1,15 +1,16 @@
 /**
- * A cluster of the last release is upgraded node by node while clients read and write, goes back, and is upgraded for good. The
+ * A cluster of an earlier release is upgraded node by node while clients read and write, goes back, and is upgraded for good. The
  * checkers of the simulator judge what the clients saw.
  */
 
 import { fileURLToPath } from 'node:url';
-import { checkoutOfRelease, untaggedReleases } from '../../tools/releases.ts';
+import { checkoutOfRelease, type Release, releaseCommits, releases } from '../../tools/releases.ts';
 import { CHAOS_CLUSTER_ID } from '../chaos/chaos-cluster.ts';
 import { ChaosLoad } from '../chaos/chaos-load.ts';
 import { pause } from '../chaos/program.ts';
 import { SeededRandom } from '../support/seeded-random.ts';
 import { atLeast, atMost, type Campaign, type CampaignOptions, type Figure, shown } from './campaign.ts';
+import { changeWeight, startLinearizable } from './linearizable-cluster.ts';
 import { SurvivalCluster } from './survival-cluster.ts';
 
 /** The folder of this checkout. */
@@ -18,32 +19,57 @@ const startWithinMs = 120_000;
 
 export const upgrade: Campaign = {
   name: 'upgrade',
-  describes: 'from the last release to this one node by node, back again, and forth again, under load',
+  describes: 'upgrades each earlier release node by node under load, rolls back, and upgrades again',
   defaults: { seconds: 5, keys: 0, rounds: 1 },
   async run(options) {
-    const released = await checkoutOfRelease(untaggedReleases.at(-1) as string);
-    await using cluster = await SurvivalCluster.start({ ...options, checkout: released });
-    const load = new ChaosLoad(cluster.nodes, {
-      clusterId: CHAOS_CLUSTER_ID,
-      random: new SeededRandom(options.seed),
-    });
-    // All but one: until the last node is upgraded, the cluster writes nothing that the release cannot read.
-    const allButOne = options.nodes - 1;
-    try {
-      await load.startRound(1);
-      await replaceAll(cluster, present, allButOne, options);
-      await load.startRound(2);
-      await replaceAll(cluster, released, allButOne, options);
-      await load.startRound(3);
-      await replaceAll(cluster, present, options.nodes, options);
-    } finally {
-      await load.stop();
+    const figures: Figure[] = [];
+    for (const release of options.from === undefined ? releases : [options.from]) {
+      options.say(`starting a cluster of release ${release}`);
+      const measured = await upgradeFrom(release, options);
+      figures.push(...measured.map((figure) => ({ ...figure, what: `from ${release}: ${figure.what}` })));
     }
-    const { lost, untrue, other } = await load.judge();
-    for (const finding of [...lost, ...untrue, ...other]) options.say(finding);
-    return figuresOf(load, { lost, untrue, other });
+    return figures;
   },
 };
+
+async function upgradeFrom(release: Release, options: CampaignOptions): Promise<readonly Figure[]> {
+  const released = await checkoutOfRelease(releaseCommits[release]);
+  // Release 0.1.0 has neither cluster maps nor linearizable buckets.
+  const hasMaps = release !== '0.1.0';
+  const clusterOptions = { ...options, checkout: released };
+  await using cluster = await (hasMaps
+    ? startLinearizable(clusterOptions)
+    : SurvivalCluster.start(clusterOptions));
+  const load = new ChaosLoad(cluster.nodes, {
+    clusterId: CHAOS_CLUSTER_ID,
+    random: new SeededRandom(options.seed),
+    linearizable: hasMaps,
+    membersChange: hasMaps,
+  });
+  // All but one: until the last node is upgraded, the cluster writes nothing that the release cannot read.
+  const allButOne = options.nodes - 1;
+  try {
+    await load.startRound(1);
+    if (hasMaps) {
+      await changeWeight(cluster.node(0), 2);
+      options.say(`release ${release} has changed the cluster map`);
+    }
+    await replaceAll(cluster, present, allButOne, options);
+    await load.startRound(2);
+    await replaceAll(cluster, released, allButOne, options);
+    await load.startRound(3);
+    await replaceAll(cluster, present, options.nodes, options);
+    if (hasMaps) {
+      await changeWeight(cluster.node(0), 1);
+      options.say('this release has changed the cluster map');
+    }
+  } finally {
+    await load.stop();
+  }
+  const { lost, untrue, other } = await load.judge();
+  for (const finding of [...lost, ...untrue, ...other]) options.say(finding);
+  return figuresOf(load, { lost, untrue, other });
+}
 
 /** Replaces the program of the first `count` nodes, one after the other. */
 async function replaceAll(
@@ -72,7 +98,7 @@ export async function replaceProgram(
   cluster.chaos.start(number);
   await node.ready(startWithinMs);
   await cluster.allUp(startWithinMs);
-  say(`${node.id} runs ${checkout === present ? 'this release' : 'the last release'}`);
+  say(`${node.id} runs ${checkout === present ? 'this release' : 'the earlier release'}`);
 }
 
 function figuresOf(
