@@ -111,6 +111,7 @@ const names = [
   'cluster-map',
   'map-votes',
   'shared-format',
+  'peer-addresses',
 ] as const;
 export type IdentityName = (typeof names)[number];
 
@@ -142,6 +143,8 @@ export interface StoredIdentity {
   readonly clusterMap: string | undefined;
   /** What the store has voted for (core/consensus/acceptor.ts). */
   readonly mapVotes: string | undefined;
+  /** The addresses of members that have moved (membership/peer-locator.ts). */
+  readonly peerAddresses: string | undefined;
 }
 
 /** The stored identity. `undefined`: the store is empty. Throws IdentityError if it must not be served. */
@@ -228,6 +231,8 @@ export async function readIdentity(
     layout: present.has('layout') ? text('layout') : undefined,
     clusterMap: present.has('cluster-map') ? text('cluster-map') : undefined,
     mapVotes: present.has('map-votes') ? text('map-votes') : undefined,
+    // A corrupt entry is ignored, because the node can discover the addresses again.
+    peerAddresses: values.has('peer-addresses') ? text('peer-addresses') : undefined,
   };
 }
 

@@ -77,6 +77,7 @@ export async function openIdentityStore(
     layout: undefined,
     clusterMap: undefined,
     mapVotes: undefined,
+    peerAddresses: undefined,
   };
   const { mark } = deps.engine;
   const moved = former.mark !== undefined && mark !== undefined && !mark.found.includes(former.mark);
@@ -204,6 +205,8 @@ export class IdentityStore {
   readonly epochs: EpochLease;
   /** How long this store has been served, over all processes. Stored together with the clock's mark. */
   readonly running: RunningTime;
+  /** The text of the last `savePeerAddresses` before this store was opened. */
+  readonly peerAddresses: string | undefined;
   readonly #crc32: Crc32;
   readonly #commit: GroupCommit;
   #highWaterMicros: number;
@@ -239,6 +242,7 @@ export class IdentityStore {
     this.#writtenFormat = stored.writtenFormat;
     this.#clusterMap = stored.clusterMap;
     this.#mapVotes = stored.mapVotes;
+    this.peerAddresses = stored.peerAddresses;
     this.#crc32 = deps.crc32;
     this.#commit = deps.commit ?? new GroupCommit({ engine: deps.engine, env: deps.env });
     this.replicaId = stored.replicaId as ReplicaId;
@@ -374,6 +378,11 @@ export class IdentityStore {
   async saveMapVotes(text: string, format: number | undefined): Promise<void> {
     await this.#saveOfMaps('map-votes', text, format ?? firstFormat);
     this.#mapVotes = text;
+  }
+
+  /** Stores the addresses of members that have moved. Earlier releases ignore the entry, so it needs no new format. */
+  savePeerAddresses(text: string): Promise<void> {
+    return this.#commit.write(putText(this.#crc32, 'peer-addresses', text), { sync: true });
   }
 
   /** The greatest hybrid time that was stored, in microseconds; 0 in a new store. */
