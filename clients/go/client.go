@@ -24,7 +24,7 @@ const (
 	// How long connecting to one endpoint may take.
 	connectTimeout = 2 * time.Second
 
-	userAgent = "kindred-go/0.1.0"
+	userAgent = "kindred-go/0.3.0"
 
 	// A record may hold 8 MiB, a batch of them more; gRPC's own default is 4 MiB.
 	maxReceiveBytes = 16 << 20

@@ -12,7 +12,7 @@ import (
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
 
-const version = "0.1.0"
+const version = "0.3.0"
 
 // A testee holds what the requests name.
 type testee struct {

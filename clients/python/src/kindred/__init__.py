@@ -74,7 +74,7 @@ from kindred.values import (
 )
 from kindred.watch import AsyncWatch, Changed, Gap, Synced, Watch, WatchEvent
 
-__version__ = "0.1.0"
+__version__ = "0.3.0"
 
 __all__ = [
     "DELETE",

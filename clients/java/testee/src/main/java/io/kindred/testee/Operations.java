@@ -112,7 +112,7 @@ final class Operations {
   private static JsonObject hello() {
     JsonObject json = new JsonObject();
     json.addProperty("language", "java");
-    json.addProperty("version", "0.1.0");
+    json.addProperty("version", "0.3.0");
     json.add("features", new JsonArray());
     return json;
   }
