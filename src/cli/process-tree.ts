@@ -1,69 +1,152 @@
-/** A process and those that it has started, to stop them together. They stay in the process group of the terminal. */
+/**
+ * Finds and signals a process and its descendants. A process group would be simpler, but a job in its own group can't read from the
+ * terminal and doesn't receive Ctrl-C.
+ */
 
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as after } from 'node:timers/promises';
 
-export class ProcessTree {
-  readonly #root: number;
-  /** Those that were signalled. When one ends, nobody else knows any more what it had started. */
-  readonly #signalled = new Set<number>();
+interface ProcessEntry {
+  readonly pid: number;
+  readonly parent: number;
+  readonly session: string;
+  /** Distinguishes processes that had the same ID at different times. */
+  readonly startTime: number;
+}
 
-  constructor(root: number) {
-    this.#root = root;
+const POLL_MS_FIRST = 10;
+const POLL_MS_MAX = 500;
+
+export class ProcessTree {
+  readonly #marker: string;
+  readonly #owner: ProcessEntry | undefined;
+  /** The start time of each known member. A member stays known after its parent exits. */
+  readonly #members = new Map<number, number>();
+  readonly #signaled = new Set<number>();
+
+  /**
+   * `ownerPid` is the process that starts the root with the environment variable `marker`. On Linux, that variable identifies
+   * descendants whose parent has already exited.
+   */
+  constructor(ownerPid: number, marker: string) {
+    this.#marker = `${marker}=`;
+    this.#owner = runningProcesses().get(ownerPid);
+  }
+
+  addRoot(pid: number): void {
+    const root = runningProcesses().get(pid);
+    if (root !== undefined) this.#members.set(pid, root.startTime);
+  }
+
+  /** Records new descendants, and returns the members that are running. */
+  refresh(): readonly ProcessEntry[] {
+    const running = runningProcesses();
+    for (const [pid, startTime] of this.#members) {
+      if (running.get(pid)?.startTime === startTime) continue;
+      this.#members.delete(pid);
+      this.#signaled.delete(pid);
+    }
+    const all = [...running.values()];
+    const tree = new Set(all.filter((entry) => this.#members.has(entry.pid) || this.#hasMarker(entry)));
+    for (const { pid, startTime } of tree) {
+      this.#members.set(pid, startTime);
+      for (const entry of all) if (entry.parent === pid) tree.add(entry);
+    }
+    return [...tree];
   }
 
   signal(signal: NodeJS.Signals): void {
-    const parents = parentsOfProcesses();
-    const tree = new Set([this.#root, ...this.#signalled]);
-    for (const each of tree) for (const [pid, parent] of parents) if (parent === each) tree.add(pid);
-    for (const pid of tree) {
-      if (!parents.has(pid)) continue;
-      this.#signalled.add(pid);
-      try {
-        process.kill(pid, signal);
-      } catch {
-        // It has ended meanwhile.
+    for (const { pid } of this.refresh()) this.#send(pid, signal);
+  }
+
+  /** Sends SIGKILL to all members, including those that are forked in the meantime. */
+  kill(): void {
+    const killed = new Set<number>();
+    for (let count = -1; count < killed.size; ) {
+      count = killed.size;
+      for (const { pid } of this.refresh()) {
+        killed.add(pid);
+        this.#send(pid, 'SIGKILL');
       }
     }
   }
 
-  /** Waits until those that were signalled have ended, but no longer than `waitMs`. */
+  /** The running members, except for daemons (processes in another session) that were never signaled. */
+  remaining(): readonly number[] {
+    return this.refresh()
+      .filter(({ pid, session }) => session === this.#owner?.session || this.#signaled.has(pid))
+      .map(({ pid }) => pid);
+  }
+
+  /** Waits until no member is {@link remaining}, but no longer than `waitMs`. */
   async ended(waitMs: number = Number.POSITIVE_INFINITY): Promise<void> {
     const untilMs = performance.now() + waitMs;
-    while (this.#signalled.size > 0 && performance.now() < untilMs) {
-      const parents = parentsOfProcesses();
-      if (![...this.#signalled].some((pid) => parents.has(pid))) return;
-      await after(50);
+    for (let pollMs = POLL_MS_FIRST; this.remaining().length > 0; pollMs *= 2) {
+      const leftMs = untilMs - performance.now();
+      if (leftMs <= 0) return;
+      await after(Math.min(pollMs, POLL_MS_MAX, leftMs));
     }
+  }
+
+  #send(pid: number, signal: NodeJS.Signals): void {
+    this.#signaled.add(pid);
+    try {
+      process.kill(pid, signal);
+    } catch {
+      // The process has just exited, or belongs to another user.
+    }
+  }
+
+  #hasMarker({ pid, startTime }: ProcessEntry): boolean {
+    if (process.platform !== 'linux' || startTime < (this.#owner?.startTime ?? 0)) return false;
+    return readProc(pid, 'environ')?.includes(this.#marker) === true;
   }
 }
 
-/** Of all processes that run. Those that have ended may stay on the lists for ever, where process 1 does not look after them. */
-function parentsOfProcesses(): ReadonlyMap<number, number> {
-  const lines = process.platform === 'linux' ? linesOfProc() : linesOfPs();
-  const running = lines
-    .map((line) => line.trim().split(/\s+/))
-    .filter(([, state]) => !state?.startsWith('Z'));
-  return new Map(running.map(([pid, , parent]) => [Number(pid), Number(parent)]));
+/** Leaves out zombies, which stay listed forever in a container whose process 1 doesn't reap them. */
+function runningProcesses(): ReadonlyMap<number, ProcessEntry> {
+  const entries = process.platform === 'linux' ? entriesOfProc() : entriesOfPs();
+  return new Map(entries.map((entry) => [entry.pid, entry]));
 }
 
-/** Small images have no ps. */
-function linesOfProc(): readonly string[] {
+/** Small container images don't have ps. */
+function entriesOfProc(): readonly ProcessEntry[] {
   return readdirSync('/proc').flatMap((name) => {
-    if (!/^\d+$/.test(name)) return [];
-    try {
-      // After the name of the program, which may hold anything.
-      return [`${name} ${readFileSync(`/proc/${name}/stat`, 'latin1').split(') ').at(-1)}`];
-    } catch {
-      return []; // It has ended meanwhile.
-    }
+    const pid = Number(name);
+    // These fields follow the program's name, which can contain any character. See proc_pid_stat(5).
+    const fields = Number.isInteger(pid) ? readProc(pid, 'stat')?.split(') ').at(-1)?.split(' ') : undefined;
+    if (fields === undefined || fields[0] === 'Z') return [];
+    return [{ pid, parent: Number(fields[1]), session: fields[3] ?? '', startTime: Number(fields[19]) }];
   });
 }
 
-function linesOfPs(): readonly string[] {
-  const columns = ['pid=', 'state=', 'ppid='].flatMap((column) => ['-o', column]);
-  return execFileSync('ps', ['-A', ...columns], { encoding: 'utf8' })
+function readProc(pid: number, file: string): string | undefined {
+  try {
+    return readFileSync(`/proc/${pid}/${file}`, 'latin1');
+  } catch {
+    return undefined; // The process has just exited, or belongs to another user.
+  }
+}
+
+/** The process group takes the place of the session, which ps on macOS doesn't report. */
+function entriesOfPs(): readonly ProcessEntry[] {
+  const columns = ['pid=', 'state=', 'ppid=', 'pgid=', 'lstart='].flatMap((column) => ['-o', column]);
+  const env = { PATH: '/bin:/usr/bin', LC_ALL: 'C', TZ: 'UTC' };
+  return execFileSync('ps', ['-A', ...columns], { encoding: 'utf8', env })
     .trim()
-    .split('\n');
+    .split('\n')
+    .flatMap((line) => {
+      const [pid, state, parent, session = '', ...started] = line.trim().split(/\s+/);
+      if (state?.startsWith('Z')) return [];
+      const startTime = Date.parse(`${started.join(' ')} UTC`) || 0;
+      return [{ pid: Number(pid), parent: Number(parent), session, startTime }];
+    });
+}
+
+/** Whether Ctrl-C in a terminal reaches this process and its children. */
+export function isInForeground(): boolean {
+  if (process.platform !== 'linux') return true;
+  const fields = readProc(process.pid, 'stat')?.split(') ').at(-1)?.split(' ');
+  return fields?.[2] === fields?.[5];
 }

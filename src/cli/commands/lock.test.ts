@@ -120,6 +120,37 @@ test('a command that ends well after the lock was lost has failed', async () => 
   expect(err).toContain('the lock was lost before');
 });
 
+test('the waiter retries transient failures, and recognizes a lock that it acquired without a response', async () => {
+  node.answers.put = () => {
+    if (node.asked.puts.length === 1) return { applied: false };
+    if (node.asked.puts.length < 4) throw new ServerError(Code.UNAVAILABLE, 'the node is restarting');
+    return taken();
+  };
+  const { code, err } = await run(['lock', 'reports', ...program('')]);
+  expect(code).toBe(0);
+  expect(err.match(/still waiting for the lock reports/g)).toHaveLength(1);
+  const [, lost, , last] = node.asked.puts.map(({ options }) => options);
+  expect(last).toMatchObject({ requestId: lost?.requestId, retry: true });
+  // The lease may have started with the first of those puts.
+  expect(node.asked.touches.length).toBeGreaterThan(0);
+});
+
+test('the waiter reports the failure when --wait ends, and fails immediately if retrying cannot help', async () => {
+  node.failure = failureOf(Code.UNAVAILABLE, 'no majority', {
+    reason: ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,
+    writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
+  });
+  const late = await run(['lock', 'reports', '--wait', '1s', ...program('')]);
+  expect([late.code, late.err]).toEqual([1, expect.stringMatching(/error: .*no majority/)]);
+  node.reset();
+  node.failure = failureOf(Code.PERMISSION_DENIED, 'not allowed', {
+    writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
+  });
+  expect((await run(['lock', 'reports', ...program('')])).code).toBe(1);
+  expect(node.asked.puts).toHaveLength(1);
+  expect((await run(['lock', 'reports', '-e', '127.0.0.1:1', ...program('')])).code).toBe(1);
+});
+
 test('without a bucket for locks it prints the command that makes one', async () => {
   node.failure = failureOf(Code.NOT_FOUND, 'no bucket "locks"', {
     reason: ErrorReason.ERROR_REASON_BUCKET_UNKNOWN,

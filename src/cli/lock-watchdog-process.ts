@@ -1,0 +1,59 @@
+/**
+ * The watchdog of `kindred lock` (see `lock-watchdog.ts`). It stops the job when its standard input closes, which means that
+ * `kindred lock` has died, or when the lease isn't renewed in time.
+ */
+
+import { createInterface } from 'node:readline';
+import { systemMonotonicMs, type WatchdogOrder } from './lock-watchdog.ts';
+import { ProcessTree } from './process-tree.ts';
+
+/** Node fires a longer timer immediately. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
+
+// With its own name, the watchdog survives a `killall node` that ends `kindred lock`.
+process.title = 'lock-watchdog';
+// A service manager may signal all processes of a service. The watchdog has to outlive the job.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'])
+  process.on(signal, () => {});
+// The readers of both streams may have died with `kindred lock`.
+for (const stream of [process.stdout, process.stderr]) stream.on('error', () => {});
+
+const [ownerPid, marker = ''] = process.argv.slice(2);
+const tree = new ProcessTree(Number(ownerPid), marker);
+let order: WatchdogOrder | undefined;
+let timer: NodeJS.Timeout | undefined;
+let isStopping = false;
+
+async function stopJob(reason: string): Promise<void> {
+  if (isStopping) return;
+  isStopping = true;
+  if (order !== undefined && tree.refresh().length > 0) {
+    tree.signal('SIGTERM');
+    await tree.ended(order.killAtMs - systemMonotonicMs());
+    tree.kill();
+    // This comes last because the write can block.
+    process.stderr.write(`error: ${reason}, so its command was stopped\n`);
+  }
+  process.exit(0);
+}
+
+function checkDeadline(): void {
+  clearTimeout(timer);
+  const leftMs = (order as WatchdogOrder).terminateAtMs - systemMonotonicMs();
+  if (leftMs <= 0) void stopJob('kindred lock did not renew the lock in time');
+  // setImmediate lets a renewal that is already in the pipe be read first.
+  else timer = setTimeout(() => setImmediate(checkDeadline), Math.min(leftMs, TIMER_MS_MAX));
+}
+
+createInterface({ input: process.stdin })
+  .on('line', (line) => {
+    const next = JSON.parse(line) as WatchdogOrder;
+    if (next.pid !== undefined && order?.pid === undefined) tree.addRoot(next.pid);
+    order = next;
+    setImmediate(() => {
+      tree.refresh();
+      checkDeadline();
+    });
+  })
+  .on('close', () => void stopJob('kindred lock exited unexpectedly'));
+process.stdout.write('ready\n');

@@ -1,0 +1,97 @@
+/**
+ * Starts and controls the watchdog of `kindred lock`: a second process that stops the job before the lease expires if this process is
+ * killed, crashes or is suspended. The watchdog's side is in `lock-watchdog-process.ts`.
+ */
+
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { extname } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+/** One line of JSON on the watchdog's standard input. Each line replaces the previous one. */
+export interface WatchdogOrder {
+  /** The job's first process, while it is running. */
+  readonly pid?: number | undefined;
+  /** When to send SIGTERM, by {@link systemMonotonicMs}. */
+  readonly terminateAtMs: number;
+  /** When to send SIGKILL. */
+  readonly killAtMs: number;
+}
+
+/** Unlike `performance.now()`, this clock has the same origin in all processes. */
+export function systemMonotonicMs(): number {
+  return Number(process.hrtime.bigint()) / 1e6;
+}
+
+/** A source file in a checkout, and an entry point of the bundle in a package. */
+const program = fileURLToPath(new URL(`lock-watchdog-process${extname(import.meta.url)}`, import.meta.url));
+
+export class Watchdog {
+  /** The name of the environment variable that marks the job's processes. */
+  readonly marker: string;
+  #process: ChildProcess | undefined;
+  #order: WatchdogOrder | undefined;
+  #isClosed = false;
+
+  constructor(marker: string) {
+    this.marker = marker;
+  }
+
+  /** Resolves when the watchdog is running. */
+  async start(): Promise<void> {
+    const child = this.#spawn();
+    const isReady = await Promise.race([
+      once(child.stdout as NodeJS.ReadableStream, 'data').then(() => true),
+      once(child, 'exit').then(() => false),
+    ]);
+    if (!isReady) throw new Error('the lock watchdog exited during startup');
+  }
+
+  /** Sets the deadlines, which are given by `performance.now()`. */
+  arm({ pid, terminateAtMs, killAtMs }: WatchdogOrder): void {
+    // In this order, a pause between the two readings makes the deadlines earlier rather than later.
+    const offsetMs = systemMonotonicMs() - performance.now();
+    this.#order = { pid, terminateAtMs: terminateAtMs + offsetMs, killAtMs: killAtMs + offsetMs };
+    this.#send();
+  }
+
+  /** Whether the deadline has passed, so that the watchdog may have signaled the job. */
+  get hasExpired(): boolean {
+    return this.#order !== undefined && systemMonotonicMs() >= this.#order.terminateAtMs;
+  }
+
+  /** Ends the watchdog after the job has ended. */
+  disarm(): void {
+    this.#isClosed = true;
+    this.#process?.kill('SIGKILL');
+  }
+
+  /** Ends the watchdog. Unless it was disarmed, it stops the job first. */
+  close(): void {
+    this.#isClosed = true;
+    this.#process?.stdin?.end();
+  }
+
+  #spawn(): ChildProcess {
+    // In its own session, the watchdog doesn't receive the signals for this process group, such as Ctrl-Z.
+    const child = spawn(process.execPath, [program, String(process.pid), this.marker], {
+      detached: true,
+      stdio: ['pipe', 'pipe', 'inherit'],
+      env: { ...process.env, NODE_OPTIONS: '' },
+    });
+    // A write fails only if the watchdog has exited, which the next listener handles.
+    child.stdin.on('error', () => {});
+    child.stdout.once('data', () =>
+      child.once('exit', (_code, signal) => {
+        if (signal !== null && !this.#isClosed) this.#spawn();
+      }),
+    );
+    this.#process = child;
+    this.#send();
+    return child;
+  }
+
+  #send(): void {
+    if (this.#order !== undefined) this.#process?.stdin?.write(`${JSON.stringify(this.#order)}\n`);
+  }
+}
