@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import {
   type ClientPort,
   type Clients,
@@ -7,6 +7,7 @@ import {
   startClientPort,
 } from '../../test/support/client-port.ts';
 import { key, text } from '../../test/support/key-value.ts';
+import { systemEnv } from '../env/system-env.ts';
 import type { Change } from '../gen/kindred/v1/kv.ts';
 
 let port: ClientPort;
@@ -165,4 +166,24 @@ test('a value of more than 64 KiB is left out of the answer', async () => {
     65_000,
   );
   expect((await clients.keyValue.update({ key, changes: [assign(65_536)] })).value).toBeUndefined();
+});
+
+test('an update returns its result even if the value expires before the response is sent', async () => {
+  const env = systemEnv();
+  // The clock advances by a second at each reading, so the value is alive for only one of them.
+  let nowMicros = env.clock.wallMicros();
+  const wallMicros = vi.spyOn(env.clock, 'wallMicros').mockImplementation(() => {
+    nowMicros += 1_000_000;
+    return nowMicros;
+  });
+  const hurried = await startClientPort({ env });
+  const { keyValue, channel } = clientsOf(hurried.address);
+  onTestFinished(async () => {
+    wallMicros.mockRestore();
+    channel.close();
+    await hurried.stop();
+  });
+  const changes = [count('1'), change({ $case: 'set', value: { add: bytes('a'), remove: [] } })];
+  const { value } = await keyValue.update({ key, changes, ttl: { seconds: 1, nanos: 0 } });
+  expect(value).toMatchObject({ count: '1', set: { members: bytes('a') } });
 });

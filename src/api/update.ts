@@ -11,6 +11,9 @@ import { expiryOf, requestIdOf } from './request-choices.ts';
 import { changesOf, linearizableChangesOf } from './update-changes.ts';
 import { writeReportMessage } from './write-answer.ts';
 
+/** The response shows the value that the update produced, even if that value expired while the replicas were storing it. */
+const beforeAnyExpiry = 0;
+
 export const update: ClientOperation<'update'> = {
   name: 'update',
   kind: 'write',
@@ -55,7 +58,7 @@ export const update: ClientOperation<'update'> = {
     }
     if (result.report.replayed) node.metrics.replayedWrites.add();
     return {
-      value: run.mayRead ? answeredValue(result.state, node.env.clock.wallMicros()) : undefined,
+      value: run.mayRead ? answeredValue(result.state, beforeAnyExpiry) : undefined,
       context: node.tokens.encode(result.context, recordKey),
       report: writeReportMessage(result.report),
       dot: result.dot,
