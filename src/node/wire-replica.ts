@@ -153,7 +153,7 @@ export async function wireReplica(
   };
 }
 
-function countStoredBytes({ layout, background, log }: Foundation, { records }: DataStore): StoredBytes {
+function countStoredBytes({ env, layout, background, log }: Foundation, { records }: DataStore): StoredBytes {
   return new StoredBytes({
     records,
     quotas: () =>
@@ -166,6 +166,7 @@ function countStoredBytes({ layout, background, log }: Foundation, { records }: 
     },
     partitions: layout.partitions,
     throttle: background.throttle('rebuild'),
+    wallMicros: () => env.clock.wallMicros(),
     // A failed store has told its own listeners.
     onError: (error) => log.debug({ error }, 'the bytes of a bucket could not be counted'),
   });

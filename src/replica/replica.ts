@@ -10,7 +10,7 @@ import { exceedsBounds, type WriteDecision } from '../core/causality/coordinated
 import { isStoredAsCopied } from '../core/causality/copied-record.ts';
 import { type VersionedRecord, versionOfRequest } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
-import { growsRecord } from '../core/causality/record-growth.ts';
+import { growsLiveData } from '../core/causality/record-growth.ts';
 import { type RequestMemory, receiveRecord } from '../core/causality/request-memory.ts';
 import type { CoordinatedWrite, Queued, RefusedWrite } from '../core/coordinator/write-outcome.ts';
 import { updateOfRequest } from '../core/crdt/typed-state.ts';
@@ -430,7 +430,7 @@ export class Replica {
     before: VersionedRecord | undefined,
   ): 'bucket-full' | undefined {
     if (decision.kind !== 'write' || this.#deps.isFull?.(bucket.name) !== true) return undefined;
-    return growsRecord(before, decision.record) ? 'bucket-full' : undefined;
+    return growsLiveData(before, decision.record, this.#deps.wallMicros()) ? 'bucket-full' : undefined;
   }
 }
 

@@ -1,6 +1,9 @@
 import { expect, test } from 'vitest';
 import { type PartitionId, partitionId } from '../core/identity.ts';
 import { recordKeyOf } from '../core/layout/record-key.ts';
+import { absentSince } from '../core/linearizable/agreed-record.ts';
+import { encodeAgreedRecord } from '../core/linearizable/agreed-record-codec.ts';
+import { crc32 } from '../env/crc32.ts';
 import type { StoredRead } from '../storage/record-store.ts';
 import { StoredBytes } from './stored-bytes.ts';
 
@@ -17,6 +20,7 @@ class World {
   held: readonly number[] = [0, 1];
   /** Called after each slice of records, and at the end of a partition. */
   onSlice: () => void = () => {};
+  nowMicros = 0;
   readonly errors: unknown[] = [];
   readonly counted = new StoredBytes({
     records: { entries: (partition, after) => this.#entries(partition, after) },
@@ -24,6 +28,7 @@ class World {
     heldPartitions: () => this.held.map(partitionId),
     partitions: 4,
     throttle: { take: async () => this.onSlice() },
+    wallMicros: () => this.nowMicros,
     onError: (error) => this.errors.push(error),
   });
 
@@ -99,5 +104,33 @@ test('quotas and partitions come and go', async () => {
   world.quotas = [];
   world.counted.layoutChanged();
   expect(world.counted.view()).toEqual([]);
+  await world.counted.stop();
+});
+
+test('a record counts until it expires, and removing it later changes nothing', async () => {
+  const world = new World();
+  const second = 1_000_000;
+  const day = 86_400 * second;
+  const recordOf = (expiresAt: number | undefined, value?: Uint8Array): Uint8Array =>
+    encodeAgreedRecord({ ...absentSince(0), stamp: 1, expiresAt, value }, crc32);
+  const brief = recordOf(5 * second, new Uint8Array(1_000));
+  const lasting = recordOf(day, new Uint8Array(100));
+  const [a, b, c] = ['a', 'b', 'c'].map((key) => place('carts', key, 0)) as [Place, Place, Place];
+  const sizeOf = (record: Uint8Array): number => 2 * (a.recordKey.length + record.length);
+  world.records.set(a.partition, [[a.recordKey, brief]]);
+  world.counted.start();
+  await expect.poll(() => world.bytes).toBe(sizeOf(brief));
+  world.counted.changed(b, undefined, lasting);
+  // A tombstone never counts.
+  world.counted.changed(c, undefined, recordOf(undefined));
+  world.nowMicros = 5 * second - 1;
+  expect([world.bytes, world.counted.isFull('carts')]).toEqual([sizeOf(brief) + sizeOf(lasting), true]);
+  world.nowMicros = 5 * second;
+  expect([world.bytes, world.counted.isFull('carts')]).toEqual([sizeOf(lasting), false]);
+  world.counted.changed(a, brief, undefined);
+  world.nowMicros = day - 1;
+  expect(world.bytes).toBe(sizeOf(lasting));
+  world.nowMicros = day * 1.001;
+  expect(world.bytes).toBe(0);
   await world.counted.stop();
 });

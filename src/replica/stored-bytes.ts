@@ -4,12 +4,16 @@
  *
  * It reads all records of such a bucket once in the background, and then follows their changes, so a write costs an addition.
  * Until all records are read, the bucket seems smaller than it is.
+ *
+ * Deleted and expired records don't count, although they stay on disk until garbage collection. A client can't remove them, so
+ * they would keep an empty bucket full.
  */
 
 import type { PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import type { Throttle } from '../core/repair/throttle.ts';
 import type { StoredRead } from '../storage/record-store.ts';
+import { ExpiringBytes } from './expiring-bytes.ts';
 import type { RecordPlace } from './record-cache.ts';
 
 export interface StoredBytesDependencies {
@@ -27,6 +31,7 @@ export interface StoredBytesDependencies {
   /** Q, the number of partitions. */
   readonly partitions: number;
   readonly throttle: Throttle;
+  readonly wallMicros: () => number;
   /** Called if the records cannot be read. */
   readonly onError: (error: unknown) => void;
 }
@@ -68,10 +73,13 @@ export class StoredBytes {
     const quotas = new Map(this.#deps.quotas());
     for (const name of this.#buckets.keys()) if (!quotas.has(name)) this.#buckets.delete(name);
     for (const [name, bytesMax] of quotas) {
-      const bucket = this.#buckets.get(name) ?? new CountedBucket();
+      const held = this.#deps.heldPartitions(name);
+      const known = this.#buckets.get(name);
+      // The sum doesn't know which partition its bytes came from, so it starts over when the node gives up a partition.
+      const bucket = known?.isWithin(held) ? known : new CountedBucket(this.#deps.wallMicros);
       this.#buckets.set(name, bucket);
       bucket.bytesMax = bytesMax;
-      bucket.hold(this.#deps.heldPartitions(name));
+      bucket.hold(held);
     }
     if (!this.#isStarted || this.#isStopped || this.#isCounting) return;
     this.#isCounting = true;
@@ -90,8 +98,8 @@ export class StoredBytes {
     if (this.#buckets.size === 0) return;
     const bucket = this.#buckets.get(bucketNameOf(recordKey));
     // Damaged records are not counted.
-    const held = before === 'damaged' ? undefined : before;
-    bucket?.add(partition, sizeOf(recordKey, after) - sizeOf(recordKey, held));
+    if (before instanceof Uint8Array) bucket?.add(partition, before, -sizeOf(recordKey, before));
+    if (after !== undefined) bucket?.add(partition, after, sizeOf(recordKey, after));
   }
 
   /** Whether the bucket holds as much as its quota allows. */
@@ -136,9 +144,11 @@ export class StoredBytes {
     // Record keys begin with the name of their bucket, so the name alone comes right before the keys of the bucket.
     for await (const [recordKey, read] of records.entries(partition, new TextEncoder().encode(name))) {
       if (this.#isStopped || bucketNameOf(recordKey) !== name) break;
-      const size = read.kind === 'found' ? sizeOf(recordKey, read.record) : 0;
-      bucket.add(partition, size);
-      bytes += size;
+      if (read.kind === 'found') {
+        const size = sizeOf(recordKey, read.record);
+        bucket.add(partition, read.record, size);
+        bytes += size;
+      }
       if (++keys < keysPerSlice) continue;
       await throttle.take(keys, bytes);
       keys = 0;
@@ -152,39 +162,42 @@ class CountedBucket {
   bytesMax = 0;
   /** Partitions that are still to be read. */
   uncounted: PartitionId[] = [];
-  /** For the partitions that were read or are being read. */
-  readonly #bytes = new Map<PartitionId, number>();
-  #total = 0;
+  /** The partitions that were read or are being read. */
+  readonly #counted = new Set<PartitionId>();
+  readonly #bytes = new ExpiringBytes();
+  readonly #wallMicros: () => number;
   #held = 0;
 
-  hold(partitions: readonly PartitionId[]): void {
+  constructor(wallMicros: () => number) {
+    this.#wallMicros = wallMicros;
+  }
+
+  /** Whether everything that was counted belongs to these partitions. */
+  isWithin(partitions: readonly PartitionId[]): boolean {
     const held = new Set(partitions);
-    for (const [partition, bytes] of this.#bytes) {
-      if (held.has(partition)) continue;
-      this.#bytes.delete(partition);
-      this.#total -= bytes;
-    }
-    this.#held = held.size;
-    this.uncounted = partitions.filter((partition) => !this.#bytes.has(partition));
+    return [...this.#counted].every((partition) => held.has(partition));
+  }
+
+  hold(partitions: readonly PartitionId[]): void {
+    this.#held = partitions.length;
+    this.uncounted = partitions.filter((partition) => !this.#counted.has(partition));
   }
 
   begin(partition: PartitionId): void {
-    this.#bytes.set(partition, 0);
+    this.#counted.add(partition);
   }
 
-  add(partition: PartitionId, bytes: number): void {
-    const before = this.#bytes.get(partition);
-    if (before === undefined) return;
-    this.#bytes.set(partition, before + bytes);
-    this.#total += bytes;
+  add(partition: PartitionId, record: Uint8Array, bytes: number): void {
+    if (this.#counted.has(partition)) this.#bytes.add(record, bytes, this.#wallMicros());
   }
 
   /** The estimated size in the whole cluster, each key once. */
   bytesOf(partitions: number): number {
-    return this.#held === 0 ? 0 : Math.max(0, (this.#total * partitions) / this.#held);
+    const total = this.#bytes.total(this.#wallMicros());
+    return this.#held === 0 ? 0 : Math.max(0, (total * partitions) / this.#held);
   }
 }
 
-function sizeOf(recordKey: Uint8Array, record: Uint8Array | undefined): number {
-  return record === undefined ? 0 : recordKey.length + record.length;
+function sizeOf(recordKey: Uint8Array, record: Uint8Array): number {
+  return recordKey.length + record.length;
 }

@@ -3,7 +3,7 @@ import { testBucket } from '../../../test/support/client-port.ts';
 import { replicaId } from '../identity.ts';
 import { type ClientIntent, decide } from './coordinated-update.ts';
 import type { VersionedRecord } from './record.ts';
-import { growsRecord } from './record-growth.ts';
+import { growsLiveData, growsRecord } from './record-growth.ts';
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 const blind = { kind: 'blind', mode: 'overwrite' } as const;
@@ -63,4 +63,12 @@ test.each<[string, boolean, readonly ClientIntent[], ClientIntent]>([
 ])('%s: %s', (_, grows, before, intent) => {
   const record = after([...before, intent]) as VersionedRecord;
   expect(growsRecord(after(before), record)).toBe(grows);
+  expect(growsLiveData(after(before), record, 1)).toBe(grows);
+});
+
+test('replacing an expired value grows the live data, even with a shorter value', () => {
+  const expiring: ClientIntent = { ...put('abc'), expiry: { kind: 'at', micros: 100 } };
+  const record = after([expiring, put('a')]) as VersionedRecord;
+  expect(growsLiveData(after([expiring]), record, 99)).toBe(false);
+  expect(growsLiveData(after([expiring]), record, 100)).toBe(true);
 });

@@ -6,7 +6,8 @@
 import { ByteMeter } from '../binary.ts';
 import { encodeFields, sizeOf } from '../crdt/fields.ts';
 import { StateWriter } from '../crdt/state-codec.ts';
-import type { VersionedRecord } from './record.ts';
+import { isLiveState } from '../crdt/typed-state.ts';
+import { isLive, type VersionedRecord } from './record.ts';
 
 /** A change in place, such as that of a counter, may take this many more bytes for its dots and for longer numbers. */
 export const bytesInPlaceMax = 16;
@@ -18,6 +19,20 @@ export function growsRecord(before: VersionedRecord | undefined, after: Versione
     sizeOf(after.state.fields) > sizeOf(before?.state?.fields ?? []) ||
     fieldBytes(after) > fieldBytes(before) + bytesInPlaceMax
   );
+}
+
+/** Like `growsRecord`, but ignores expired values, which don't count toward a quota. */
+export function growsLiveData(
+  before: VersionedRecord | undefined,
+  after: VersionedRecord,
+  nowMicros: number,
+): boolean {
+  return growsRecord(before && livePart(before, nowMicros), livePart(after, nowMicros));
+}
+
+function livePart({ clock, versions, state }: VersionedRecord, nowMicros: number): VersionedRecord {
+  const live = { clock, versions: versions.filter((version) => isLive(version, nowMicros)) };
+  return state !== undefined && isLiveState(state, nowMicros) ? { ...live, state } : live;
 }
 
 /** Of all siblings. */

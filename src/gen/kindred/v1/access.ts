@@ -213,7 +213,7 @@ export interface BucketQuota {
     | undefined;
   /**
    * About how many bytes of keys and values the bucket may hold, each key counted once. Beyond it, writes that make a key larger are refused
-   * with RESOURCE_EXHAUSTED + TOO_LARGE. 0: no bound.
+   * with RESOURCE_EXHAUSTED + TOO_LARGE. Deleted and expired keys don't count. 0: no bound.
    */
   storedBytes: number;
 }
