@@ -8,6 +8,7 @@ import { invalid, OperationError } from '../core/coordinator/failure.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { type BucketSettings, copiesProblem } from '../core/layout/change-bucket.ts';
 import type { ClusterMap } from '../core/layout/cluster-map.ts';
+import { checkBucketName } from './named-key.ts';
 
 type Settings = Readonly<Record<string, string>>;
 
@@ -22,11 +23,14 @@ export interface CarriedBytes {
 
 /** A complete bucket. Throws OperationError. */
 export function newBucket(map: ClusterMap, name: string, settings: Settings, carried: CarriedBytes): Bucket {
+  checkBucketName(name, 'name');
   if ('name' in settings) throw invalid('settings', 'has a name, which belongs in the field of that name');
   return checkedBucket(map, { name, ...readSettings(settings) }, carried);
 }
 
-/** All settings of a bucket that may change, with their new values, and N if it is named. Throws OperationError. */
+/**
+ * The new values of the named settings. The others are left out, so that they can't undo a concurrent update. Throws OperationError.
+ */
 export function newSettings(
   map: ClusterMap,
   bucket: Bucket,
@@ -40,7 +44,10 @@ export function newSettings(
   const { replication: copies = map.replication, ...read } = readSettings(settings);
   // The new settings apply at once, but another N only when the keys have been copied. So the settings have to suit both.
   const changed = checkedBucket(map, { ...written, ...read }, carried);
-  const { name: _, replication: __, conflictPolicy: ___, ...rest } = changed;
+  const isNamed = (field: string): boolean => field.replace(/[A-Z]/g, '_$&').toLowerCase() in read;
+  const rest: BucketSettings = Object.fromEntries(
+    Object.entries(changed).filter(([field]) => isNamed(field)),
+  );
   if (!('replication' in settings)) return rest;
   const { replication } = checkedBucket(map, { ...written, ...read, replication: copies }, carried);
   return { ...rest, replication };
@@ -58,7 +65,7 @@ function readSettings(settings: Settings): Readonly<Record<string, unknown>> {
   return Object.fromEntries(read);
 }
 
-/** Checks a bucket together with all others of the cluster, as a node checks its configuration file. */
+/** Checks a bucket against the rest of the cluster, as a node checks its configuration file. */
 function checkedBucket(
   map: ClusterMap,
   written: Readonly<Record<string, unknown>>,
@@ -78,7 +85,7 @@ function checkedBucket(
     { path: 'cluster.replication', value: greatest },
     { path: 'limits.record_bytes_max', value: recordBytesMax },
     { path: 'peers.frame_bytes_max', value: frameBytesMax },
-    { path: 'buckets', value: [{ replication: map.replication, ...written }, ...others.map(asWritten)] },
+    { path: 'buckets', value: [{ replication: map.replication, ...written }] },
   ];
   try {
     const { config } = parseConfig({ flags: flags.map((flag) => ({ ...flag, name: 'cluster' })) });

@@ -5,6 +5,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { failureOf } from '../../test/support/client-port.ts';
 import { FakeAdministration, startClusterPort } from '../../test/support/fake-administration.ts';
 import { parseConfig } from '../config/parse-config.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
 import { ChangeProgress } from '../gen/kindred/peer/v1/peer.ts';
 import { type ClusterServiceClient, ClusterServiceDefinition } from '../gen/kindred/v1/cluster.ts';
 import { ErrorReason, WriteOutcome } from '../gen/kindred/v1/types.ts';
@@ -161,11 +162,55 @@ test.each([
     9,
     'a bucket with 4 copies needs as many members, and the cluster has 3',
   ],
-  [{ name: 'Sessions', settings: {} }, 3, 'name: must be 1 to 64 of a-z'],
+  [{ name: 'Sessions', settings: {} }, 3, /^name: .* 1 to 64 of a-z/],
   [{ name: 'default', settings: {} }, 9, 'there is a bucket default already'],
 ])('the new bucket %j is refused', async (request, code, message) => {
   const failure = await failureOf((options: CallOptions) => client.createBucket(request, options));
-  expect([failure.code, failure.details]).toEqual([code, expect.stringContaining(message)]);
+  expect([failure.code, failure.details]).toEqual([code, expect.stringMatching(message)]);
+});
+
+test('a cluster with 1,000 buckets rejects another one, and can still update its buckets', async () => {
+  const { layout } = administration;
+  const { present, number } = layout.map;
+  const first = present.buckets[0] as Bucket;
+  const more = Array.from({ length: 1_000 - present.buckets.length }, (_, at) => ({
+    ...first,
+    name: `z${at}`,
+  }));
+  layout.adopt({
+    ...layout.map,
+    number: number + 1,
+    present: { ...present, buckets: [...present.buckets, ...more] },
+  });
+  const failure = await failureOf((options: CallOptions) => client.createBucket({ name: 'more' }, options));
+  expect([failure.code, failure.details]).toEqual([9, expect.stringContaining('the limit is 1,000')]);
+  await client.updateBucket({ name: 'z1', settings: { ttl_ms: '5000' } });
+  expect(layout.buckets.get('z1')?.ttlMs).toBe(5_000);
+});
+
+test.each(['x', ' ', '€', '😀'])('a very long error made of %j reaches the client', async (character) => {
+  administration.refusal = {
+    kind: 'refused',
+    cause: 'state',
+    reason: `problem ${character.repeat(100_000)} advice`,
+  };
+  const failure = await failureOf((options: CallOptions) => client.applyChange({ planId: 'x' }, options));
+  expect(failure).toMatchObject({
+    code: 9,
+    detail: { writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED },
+  });
+  expect(failure.details).toMatch(/^problem [^\ufffd]+ \[\.\.\.\] [^\ufffd]+ advice$/);
+  expect(encodeURI(failure.details).length).toBeLessThanOrEqual(2_400);
+});
+
+test('concurrent updates of different bucket settings both take effect', async () => {
+  const updateBucket = administration.updateBucket.bind(administration);
+  administration.updateBucket = async (name, settings) => {
+    await updateBucket(name, { ttlMs: 5_000 });
+    return await updateBucket(name, settings);
+  };
+  await client.updateBucket({ name: 'default', settings: { siblings_max: '50' } });
+  expect(administration.layout.buckets.get('default')).toMatchObject({ ttlMs: 5_000, siblingsMax: 50 });
 });
 
 test('what a bucket keeps for ever is not changed', async () => {

@@ -16,6 +16,7 @@ import {
   type ItemStatus,
   WriteOutcome as WireOutcome,
 } from '../gen/kindred/v1/types.ts';
+import { boundedMessage } from './bounded-message.ts';
 import { advice, type FailedOperation, failureStatusOf } from './failure-status.ts';
 import { durationOfMs } from './protobuf-time.ts';
 
@@ -186,8 +187,7 @@ const errorDetailType = 'type.googleapis.com/kindred.v1.ErrorDetail';
 export function grpcStatusOf(item: ItemStatus, isRepeatable = true): StatusObject {
   const metadata = new Metadata();
   const { code, detail } = item;
-  // A lone surrogate in the text would turn the whole status into UNKNOWN.
-  const details = item.message.toWellFormed();
+  const details = boundedMessage(item.message);
   if (detail !== undefined) {
     const packed = Status.encode({
       code,

@@ -5,6 +5,7 @@
  * Another number of copies is a change of owners, and goes through the steps of one (change-steps.ts).
  */
 
+import { grouped } from '../coordinator/failure.ts';
 import type { Bucket } from './bucket.ts';
 import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
 import type { Arrangement, ClusterMap } from './cluster-map.ts';
@@ -25,12 +26,20 @@ interface BucketRefusal {
 /** What may be changed of a bucket. */
 export type BucketSettings = Partial<Omit<Bucket, 'name' | 'conflictPolicy'>>;
 
+/** The most buckets that a cluster can have, including `default`. */
+const bucketsMax = 1_000;
+
 export function addBucket(map: ClusterMap, bucket: Bucket): BucketChange {
   if (map.present.buckets.some(({ name }) => name === bucket.name)) {
     return refused('state', `there is a bucket ${bucket.name} already`);
   }
   if (map.deleted?.some(({ name, isGone }) => name === bucket.name && !isGone) === true) {
     const reason = `a bucket ${bucket.name} was deleted, and members still drop its keys: try again when "cluster status" names it no more`;
+    return refused('state', reason);
+  }
+  const count = map.present.buckets.length;
+  if (count >= bucketsMax) {
+    const reason = `the cluster has ${grouped(count)} buckets, and the limit is ${grouped(bucketsMax)}. Delete a bucket first`;
     return refused('state', reason);
   }
   const members = Math.min(...arrangementsOf(map).map((arrangement) => arrangement.members.length));

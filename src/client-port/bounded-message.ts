@@ -1,0 +1,28 @@
+/**
+ * Limits the length of error messages. A message travels twice in the trailers, and most gRPC clients reject more than 8 KiB of
+ * trailers. The caller would see a broken connection and an unknown outcome instead of the error.
+ */
+
+/** The limit applies after percent-encoding, which turns one character into as many as 12. */
+const encodedLengthMax = 2_400;
+const omission = ' [...] ';
+
+/** Shortens a long message in the middle, because the beginning names the problem and the end says what to do. */
+export function boundedMessage(text: string): string {
+  // A lone surrogate in the text would turn the whole status into UNKNOWN.
+  const message = text.toWellFormed();
+  if (message.length <= encodedLengthMax && encodeURI(message).length <= encodedLengthMax) return message;
+  const half = Math.floor((encodedLengthMax - encodeURI(omission).length) / 2);
+  const head = fitting([...message.slice(0, half).toWellFormed()], half);
+  const tail = fitting([...message.slice(-half).toWellFormed()].reverse(), half).reverse();
+  return `${head.join('')}${omission}${tail.join('')}`;
+}
+
+/** The leading characters that take at most `lengthMax` after percent-encoding. */
+function fitting(characters: readonly string[], lengthMax: number): string[] {
+  let length = 0;
+  return characters.filter((character) => {
+    length += encodeURI(character).length;
+    return length <= lengthMax;
+  });
+}
