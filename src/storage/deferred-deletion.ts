@@ -86,9 +86,14 @@ export class DeferredDeletion {
 }
 
 function openMaxOfProcess(): number {
-  const { userLimits } = process.report.getReport() as unknown as {
+  // Otherwise the report blocks on a reverse DNS lookup for every open socket (nodejs/node#46060).
+  const report = process.report as typeof process.report & { excludeNetwork: boolean };
+  const { excludeNetwork } = report;
+  report.excludeNetwork = true;
+  const { userLimits } = report.getReport() as unknown as {
     readonly userLimits?: { readonly open_files?: { readonly soft: number | 'unlimited' } };
   };
+  report.excludeNetwork = excludeNetwork;
   const limit = Number(userLimits?.open_files?.soft);
   return Number.isNaN(limit) ? openMaxUnknown : Math.floor(limit * openShareMax);
 }

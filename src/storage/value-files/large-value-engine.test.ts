@@ -3,13 +3,14 @@ import { appendFile, mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promi
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
-import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { SeededRandom } from '../../../test/support/seeded-random.ts';
 import type { Timer } from '../../env/env.ts';
 import type { EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
 import { openLsmEngine } from '../lsm.ts';
 import { openMemoryEngine } from '../memory.ts';
 import { type LargeValueOptions, withLargeValues } from './large-value-engine.ts';
+import { ValueFiles } from './value-files.ts';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const put = (key: string, value: Uint8Array): EngineOperation => ({ kind: 'put', key: bytes(key), value });
@@ -49,6 +50,22 @@ describe('with LevelDB', () => {
     await open();
     expect(Buffer.from(engine.get(bytes('small')) ?? [])).toEqual(Buffer.alloc(999, 1));
     expect(engine.get(bytes('large'))).toEqual(new Uint8Array(1_000).fill(2));
+  });
+
+  test('a value on a bad sector reads as corrupt, and other read errors are reported', async () => {
+    await open();
+    await engine.write([put('large', Buffer.alloc(1_000, 2))], { sync: true });
+    let code = 'EIO';
+    const read = vi.spyOn(ValueFiles.prototype, 'read').mockImplementation(() => {
+      throw Object.assign(new Error(code), { code, syscall: 'read' });
+    });
+    onTestFinished(() => read.mockRestore());
+    expect(engine.get(bytes('large'))).toHaveLength(0);
+    const lengths: number[] = [];
+    for await (const [, value] of engine.entries(all)) lengths.push(value.length);
+    expect(lengths).toEqual([0]);
+    code = 'EMFILE';
+    expect(() => engine.get(bytes('large'))).toThrow('EMFILE');
   });
 
   test('a first start that was broken off leaves no directory of an earlier release', async () => {

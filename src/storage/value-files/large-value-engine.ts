@@ -116,6 +116,8 @@ class LargeValueEngine implements StorageEngine {
     try {
       return this.#files.read(place);
     } catch (cause) {
+      // A bad sector. The empty value fails its checksum, so the record is counted as corrupt and repaired from other replicas.
+      if ((cause as NodeJS.ErrnoException).code === 'EIO') return new Uint8Array(0);
       throw engineError(cause, 'reading from', this.#options.folder);
     }
   }
