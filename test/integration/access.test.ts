@@ -127,15 +127,17 @@ test('the audit log names who did what, and has no values', async () => {
     .split('\n')
     .map((line) => JSON.parse(line));
   expect(lines.map(({ event, method, identity }) => [event, method ?? '', identity].join(' '))).toEqual([
+    'administration GetAccess ',
     'administration ChangeAccess ',
     'administration ChangeAccess ',
     'administration ChangeAccess ops',
+    'administration GetAccess ops',
     'administration ChangeAccess ops',
     'write Put ops',
     'refused  ',
   ]);
-  expect(lines[1].request.changes[0].change.value).toMatchObject({ identity: 'ops', id: ops.split('_')[1] });
-  expect(lines[4]).toMatchObject({ bucket: 'default', key: 'greeting', code: 'OK' });
+  expect(lines[2].request.changes[0].change.value).toMatchObject({ identity: 'ops', id: ops.split('_')[1] });
+  expect(lines[6]).toMatchObject({ bucket: 'default', key: 'greeting', code: 'OK' });
   const metrics = await cluster.nodes[0]?.node.metrics.text();
   expect(metrics).toContain('kindred_identity_operations_total{identity="ops"} 2');
 });
@@ -185,4 +187,57 @@ test('who has lost the last token gets in again on the machine of a node that tr
   const run = runnerOf(cluster);
   expect((await run('access mode enforce')).code).toBe(0);
   expect((await run('access')).code).toBe(0);
+});
+
+test('an access command changes only the settings that it names', async () => {
+  const run = runnerOf(await start(1));
+  const after = async (line: string): Promise<unknown> => {
+    expect((await run(`access ${line}`)).code).toBe(0);
+    return (await run('access --json')).json();
+  };
+  const quota = { operationsPerSecond: 500, bytesPerSecond: 9 };
+  await run('access identity shop --role admin --certificate shop.example --bytes-per-second 9');
+  expect(await after('identity shop --operations-per-second 500')).toMatchObject({
+    identities: [{ roles: ['admin'], certificates: ['shop.example'], quota }],
+  });
+  expect(await after('identity shop --clear-roles')).toMatchObject({
+    identities: [{ roles: [], certificates: ['shop.example'], quota }],
+  });
+  expect(await after('identity shop --role admin --clear-certificates --bytes-per-second 0')).toMatchObject({
+    identities: [{ roles: ['admin'], certificates: [], quota: { ...quota, bytesPerSecond: 0 } }],
+  });
+  expect((await run('access identity shop')).err).toContain('no longer has role admin, a quota');
+
+  await run('access quota default --stored-bytes 5000 --bytes-per-second 9');
+  expect(await after('quota default --operations-per-second 500')).toMatchObject({
+    bucketQuotas: [{ quota, storedBytes: 5_000 }],
+  });
+  expect(await after('quota default --stored-bytes 0')).toMatchObject({
+    bucketQuotas: [{ quota, storedBytes: 0 }],
+  });
+
+  expect(await run('access role carts --allow read:default --allow inspect:*')).toMatchObject({
+    code: 0,
+    err: '',
+  });
+  const { code, err } = await run('access role carts --allow read:default/cart-* --allow read:nosuch');
+  expect([code, ...err.trim().split('\n')]).toEqual([
+    0,
+    'warning: role carts no longer has read:default, inspect:*',
+    expect.stringMatching(/not a wildcard.* --allow read:default\/cart-$/),
+    expect.stringContaining('bucket nosuch does not exist'),
+  ]);
+});
+
+test('a bucket that is full of expired values accepts writes again', async () => {
+  const cluster = await start(1);
+  const run = runnerOf(cluster);
+  await run(`put large ${'x'.repeat(6_000)}`);
+  await run('access quota default --stored-bytes 5000');
+  await expect
+    .poll(() => cluster.nodes[0]?.node.metrics.text())
+    .toMatch(/stored_bytes\{bucket="default"\} 6\d{3}\n/);
+  expect((await run('put small x')).code).toBe(1);
+  expect((await run('touch large --ttl 500ms')).code).toBe(0);
+  await expect.poll(async () => (await run('put small x')).code).toBe(0);
 });

@@ -1,17 +1,30 @@
 /** `kindred access`: who may do what. */
 
-import { type Command, InvalidArgumentError } from 'commander';
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import { isBucketName } from '../../core/layout/record-key.ts';
 import {
   type AccessChange,
   AccessMode,
   AccessServiceDefinition,
   accessModeToJSON,
   type GetAccessResponse,
+  type Grant,
+  type Identity,
   type Quota,
 } from '../../gen/kindred/v1/access.ts';
+import { BucketServiceDefinition } from '../../gen/kindred/v1/bucket.ts';
+import {
+  type IdentityOptions,
+  type QuotaOptions,
+  updatedBucketQuota,
+  updatedIdentity,
+} from '../access-changes.ts';
+import type { ClusterClient } from '../client.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
+import { CallFailure } from '../failure.ts';
 import { grantText, parseGrant } from '../grant-text.ts';
-import { addConnectionOptions, type ConnectionFlags, collect, parseCount } from '../request-options.ts';
+import { wholeNumber } from '../number-options.ts';
+import { addConnectionOptions, type ConnectionFlags, collect } from '../request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { clusterCommand } from '../suggested-command.ts';
 import { plainTable } from '../table.ts';
@@ -22,19 +35,8 @@ interface RoleFlags extends ConnectionFlags {
   readonly delete?: boolean;
 }
 
-interface IdentityFlags extends QuotaFlags {
-  readonly role: readonly string[];
-  readonly certificate: readonly string[];
+interface IdentityFlags extends ConnectionFlags, IdentityOptions {
   readonly delete?: boolean;
-}
-
-interface QuotaFlags extends ConnectionFlags {
-  readonly operationsPerSecond?: number;
-  readonly bytesPerSecond?: number;
-}
-
-interface BucketQuotaFlags extends QuotaFlags {
-  readonly storedBytes?: number;
 }
 
 const modes: Readonly<Record<string, AccessMode>> = {
@@ -60,7 +62,7 @@ function addShowCommand(access: Command, context: CommandContext): void {
     access.command('show', { isDefault: true }).description('show roles and identities'),
   ).action((flags: ConnectionFlags) =>
     runClientCommand(context, flags, async (client) => {
-      const answer = await client.read((node) => node.call(AccessServiceDefinition, 'getAccess', {}));
+      const answer = await currentAccess(client);
       terminal.out(
         flags.json === true
           ? `${JSON.stringify(accessJson(answer))}\n`
@@ -116,7 +118,7 @@ function addRoleCommand(access: Command, context: CommandContext): void {
   addConnectionOptions(
     access
       .command('role')
-      .description('create a role or replace it; "admin" permits everything')
+      .description('create a role, or replace all its grants; "admin" permits everything')
       .argument('<name>', 'its name')
       .option(
         '--allow <grant>',
@@ -133,16 +135,21 @@ function addRoleCommand(access: Command, context: CommandContext): void {
         { $case: 'deleteRole', value: name },
         `there is no role ${name} any more`,
       );
-    return changeAccess(
-      context,
-      flags,
-      () => {
-        if (flags.allow.length === 0)
-          throw new UsageError('a role needs --allow, as --allow read,write:carts');
-        return { $case: 'role', value: { name, grants: flags.allow.map(parseGrant) } };
-      },
-      `role ${name}: ${flags.allow.join(' ')}`,
-    );
+    return applyChange(context, flags, async (client) => {
+      if (flags.allow.length === 0) throw new UsageError('a role needs --allow, as --allow read,write:carts');
+      const grants = flags.allow.map(parseGrant);
+      const current = (await currentAccess(client)).roles.find((role) => role.name === name);
+      const buckets = grants.map(({ bucket }) => bucket);
+      return {
+        change: { $case: 'role', value: { name, grants } },
+        done: `role ${name}: ${flags.allow.join(' ')}`,
+        warnings: [
+          ...removalWarnings(`role ${name}`, current?.grants.map(grantText) ?? [], grants.map(grantText)),
+          ...grants.flatMap(wildcardWarnings),
+          ...(await missingBucketWarnings(client, buckets)),
+        ],
+      };
+    });
   });
 }
 
@@ -150,14 +157,21 @@ function addIdentityCommand(access: Command, context: CommandContext): void {
   addQuotaOptions(
     access
       .command('identity')
-      .description('create an identity or replace it; "anonymous" stands for callers who are not known')
+      .description(
+        'create an identity, or change the settings you name; without options, remove all its settings. ' +
+          '"anonymous" stands for unauthenticated callers',
+      )
       .argument('<name>', 'its name, as in "kindred certs client NAME"')
-      .option('--role <name>', 'what it may do; repeat for more', collect, [])
+      .option('--role <name>', 'replace its roles; repeat for more', collect, [])
       .option(
         '--certificate <name>',
         'URI, DNS name or common name in its certificates; repeat for more',
         collect,
         [],
+      )
+      .addOption(new Option('--clear-roles', 'remove all its roles').conflicts('role'))
+      .addOption(
+        new Option('--clear-certificates', 'remove all its certificate names').conflicts('certificate'),
       )
       .option('--delete', 'delete the identity and its tokens'),
   ).action((name: string, flags: IdentityFlags) => {
@@ -165,14 +179,16 @@ function addIdentityCommand(access: Command, context: CommandContext): void {
       const done = `there is no identity ${name} any more`;
       return changeAccess(context, flags, { $case: 'deleteIdentity', value: name }, done);
     }
-    const value = {
-      name,
-      roles: [...flags.role],
-      certificates: [...flags.certificate],
-      quota: quotaOf(flags),
-    };
-    const done = `identity ${name}: ${flags.role.join(', ') || 'no roles'}`;
-    return changeAccess(context, flags, { $case: 'identity', value }, done);
+    return applyChange(context, flags, async (client) => {
+      const current = (await currentAccess(client)).identities.find((identity) => identity.name === name);
+      const value = updatedIdentity(name, current, flags);
+      const limits = value.quota === undefined ? '' : `; ${quotaText(value.quota)}`;
+      return {
+        change: { $case: 'identity', value },
+        done: `identity ${name}: ${value.roles.join(', ') || 'no roles'}${limits}`,
+        warnings: removalWarnings(`identity ${name}`, settingsOf(current), settingsOf(value)),
+      };
+    });
   });
 }
 
@@ -180,27 +196,25 @@ function addQuotaCommand(access: Command, context: CommandContext): void {
   addQuotaOptions(
     access
       .command('quota')
-      .description(
-        'bound what all callers together may use of a bucket; without options, take the bound away',
-      )
+      .description('change the limits you name for a bucket; without options, remove all its limits')
       .argument('<bucket>', 'the bucket')
       .option(
         '--stored-bytes <count>',
-        'about how many bytes it may hold, each key counted once',
-        parseCount,
+        'about how many bytes it may hold, each key counted once; 0 removes the limit',
+        wholeNumber(0),
       ),
-  ).action((bucket: string, flags: BucketQuotaFlags) => {
-    const quota = quotaOf(flags);
-    const { storedBytes = 0 } = flags;
-    const isBound = quota !== undefined || storedBytes > 0;
-    const done = isBound ? `bucket ${bucket} has its quota` : `bucket ${bucket} has no quota`;
-    return changeAccess(
-      context,
-      flags,
-      { $case: 'bucketQuota', value: { bucket, quota, storedBytes } },
-      done,
-    );
-  });
+  ).action((bucket: string, flags: ConnectionFlags & QuotaOptions) =>
+    applyChange(context, flags, async (client) => {
+      const current = (await currentAccess(client)).bucketQuotas.find((quota) => quota.bucket === bucket);
+      const value = updatedBucketQuota(bucket, current, flags);
+      const limits = quotaText(value.quota, value.storedBytes);
+      return {
+        change: { $case: 'bucketQuota', value },
+        done: limits === '' ? `bucket ${bucket} has no quota` : `bucket ${bucket} has its quota: ${limits}`,
+        warnings: limits === '' ? [] : await missingBucketWarnings(client, [bucket]),
+      };
+    }),
+  );
 }
 
 function addQuotaOptions(command: Command): Command {
@@ -208,36 +222,98 @@ function addQuotaOptions(command: Command): Command {
     command
       .option(
         '--operations-per-second <count>',
-        'of the whole cluster; each node allows its share',
-        parseCount,
+        'of the whole cluster; each node allows its share; 0 removes the limit',
+        wholeNumber(0),
       )
-      .option('--bytes-per-second <count>', 'of keys and values, read and written', parseCount),
+      .option(
+        '--bytes-per-second <count>',
+        'of keys and values, read and written; 0 removes the limit',
+        wholeNumber(0),
+      ),
   );
 }
 
-function quotaOf({ operationsPerSecond = 0, bytesPerSecond = 0 }: QuotaFlags): Quota | undefined {
-  return operationsPerSecond + bytesPerSecond === 0 ? undefined : { operationsPerSecond, bytesPerSecond };
+function currentAccess(client: ClusterClient): Promise<GetAccessResponse> {
+  return client.read((node) => node.call(AccessServiceDefinition, 'getAccess', {}));
+}
+
+function settingsOf(identity: Identity | undefined): readonly string[] {
+  if (identity === undefined) return [];
+  return [
+    ...identity.roles.map((role) => `role ${role}`),
+    ...identity.certificates.map((name) => `certificate ${name}`),
+    ...(identity.quota === undefined ? [] : ['a quota']),
+  ];
+}
+
+function removalWarnings(subject: string, before: readonly string[], after: readonly string[]): string[] {
+  const removed = before.filter((setting) => !after.includes(setting));
+  return removed.length === 0 ? [] : [`${subject} no longer has ${removed.join(', ')}`];
+}
+
+function wildcardWarnings(grant: Grant): string[] {
+  const star = grant.keyPrefix.indexOf('*'.charCodeAt(0));
+  if (star < 0) return [];
+  const meant = grantText({ ...grant, keyPrefix: grant.keyPrefix.subarray(0, star) });
+  return [
+    `the * in ${grantText(grant)} is a literal character, not a wildcard. To match every key that starts with the text before it, use --allow ${meant}`,
+  ];
+}
+
+/** Granting access to a bucket before creating it is valid, so a missing bucket is only worth a warning. */
+async function missingBucketWarnings(client: ClusterClient, names: readonly string[]): Promise<string[]> {
+  const warnings: string[] = [];
+  for (const name of new Set(names.filter(isBucketName))) {
+    try {
+      await client.read((node) => node.call(BucketServiceDefinition, 'getBucket', { name }));
+    } catch (error) {
+      if (!(error instanceof CallFailure)) throw error;
+      // Any other failure that matters also fails the change itself.
+      if (error.reason === 'BUCKET_UNKNOWN')
+        warnings.push(`bucket ${name} does not exist. The setting takes effect once you create the bucket`);
+    }
+  }
+  return warnings;
 }
 
 type Change = NonNullable<AccessChange['change']>;
 
-/** Makes one change, and says `done`. When nobody knows whether it was made, it can be made again. */
+interface PreparedChange {
+  readonly change: Change;
+  /** Printed when the change has succeeded, as are the warnings. */
+  readonly done: string;
+  readonly warnings?: readonly string[];
+}
+
+/** Makes one change, and prints `done`. The change is safe to retry if its outcome is unknown. */
 export function changeAccess(
   context: CommandContext,
   flags: ConnectionFlags,
   change: Change | (() => Change),
   done: string,
 ): Promise<void> {
+  return applyChange(context, flags, async () => ({
+    change: typeof change === 'function' ? change() : change,
+    done,
+  }));
+}
+
+function applyChange(
+  context: CommandContext,
+  flags: ConnectionFlags,
+  prepare: (client: ClusterClient) => Promise<PreparedChange>,
+): Promise<void> {
   const { terminal } = context;
   return runClientCommand(
     context,
     flags,
     async (client) => {
-      const changes = [{ change: typeof change === 'function' ? change() : change }];
+      const { change, done, warnings = [] } = await prepare(client);
       const { mapNumber } = await client.write((node) =>
-        node.call(AccessServiceDefinition, 'changeAccess', { changes }),
+        node.call(AccessServiceDefinition, 'changeAccess', { changes: [{ change }] }),
       );
       terminal.out(flags.json === true ? `${JSON.stringify({ mapNumber })}\n` : `${done}\n`);
+      for (const warning of warnings) terminal.err(`warning: ${warning}\n`);
       return { exit: CLIENT_EXIT.ok };
     },
     { whenUnknown: `look whether it has happened (${clusterCommand(flags, 'access')}), or do it again` },
