@@ -49,6 +49,11 @@ test.each([
   [[], 'say what to change'],
   [['--count', '1.5'], '--count is "1.5"'],
   [['--count-up', 'x'], '--count-up is "x"'],
+  [['--count', '9223372036854775808'], 'to 9223372036854775807'],
+  [['--at-least', '-9223372036854775809'], 'from -9223372036854775808'],
+  [['--at-most', '1'.repeat(30)], '--at-most is'],
+  [['--count-up', '-1'], 'from 0 to 18446744073709551615'],
+  [['--count-up', '18446744073709551616'], 'from 0 to 18446744073709551615'],
   [['--flag', 'true'], 'on or off'],
 ])('update refuses %j', async (flags, problem) => {
   const result = await run(['update', 'k', ...flags]);

@@ -127,9 +127,11 @@ function changesOf(flags: UpdateFlags): Change[] {
 }
 
 function integerOf(text: string, name: string): string {
-  if (/^[+-]?\d+$/.test(text)) return String(BigInt(text.replace('+', '')));
+  const [min, max] = name === 'countUp' ? [0n, 2n ** 64n - 1n] : [-(2n ** 63n), 2n ** 63n - 1n];
+  const value = /^[+-]?\d+$/.test(text) ? BigInt(text) : undefined;
+  if (value !== undefined && value >= min && value <= max) return String(value);
   const flag = name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
-  throw new UsageError(`--${flag} is "${text}", but must be a whole number`);
+  throw new UsageError(`--${flag} is "${text}", but must be a whole number from ${min} to ${max}`);
 }
 
 /** The new value on standard output; the context and the report on standard error, for people. */

@@ -19,6 +19,7 @@ import { dotJson, keyJson, ReplicaNames, writeReportJson, writeReportText } from
 import { toBase64Url } from '../bytes-text.ts';
 import { parseDurationMs } from '../duration-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
+import { UINT32_MAX, wholeNumber } from '../number-options.ts';
 import type { RangeDeletionFlags } from '../range-deletion.ts';
 import {
   addConditionOptions,
@@ -30,7 +31,6 @@ import {
   conditionOf,
   keyOf,
   parseContext,
-  parseCount,
   requestIdText,
   valueBytesOf,
   type WriteFlags,
@@ -152,7 +152,7 @@ function addDeleteCommand(program: Command, context: CommandContext): void {
       new Option(
         '--keys-per-second <count>',
         'delete no more than this (default: as the node is set)',
-      ).argParser(parseCount),
+      ).argParser(wholeNumber(1, UINT32_MAX)),
     )
     .action(async (keyText: string | undefined, flags: RangeDeletionFlags) => {
       if (keyText === undefined) {
