@@ -49,7 +49,13 @@ export type Failure =
     }
   | { readonly kind: 'bucket-unknown'; readonly bucket: string }
   /** Found before anything was sent. */
-  | { readonly kind: 'not-enough-replicas'; readonly required: number; readonly alive: number }
+  | {
+      readonly kind: 'not-enough-replicas';
+      readonly required: number;
+      readonly alive: number;
+      /** The cause and the remedy, if a retry cannot help. */
+      readonly advice?: string | undefined;
+    }
   /** Sent; too few answers, in time (`quorum-timeout`) or at all (`replica-failure`). */
   | {
       readonly kind: 'quorum-timeout' | 'replica-failure';
