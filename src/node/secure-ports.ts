@@ -25,6 +25,8 @@ export interface SecurePortsDependencies extends Pick<SecureSocketsDependencies,
   readonly env: Env;
   readonly log: Logger;
   readonly metrics: Metrics;
+  /** Whether the cluster has other members now. Default: whether the configuration names other members or a node to join. */
+  readonly hasPeers?: () => boolean;
 }
 
 /** `undefined`: the node has no certificate. Throws ConfigError when its files cannot be used. */
@@ -35,10 +37,17 @@ export function securePorts(
     cluster,
     members,
     node,
-  }: Pick<Config, 'tls' | 'limits' | 'members' | 'node'> & {
+    join,
+  }: Pick<Config, 'tls' | 'limits' | 'members' | 'node' | 'join'> & {
     readonly cluster: { readonly id: string | undefined };
   },
-  { env, log, metrics, nodeAt }: SecurePortsDependencies,
+  {
+    env,
+    log,
+    metrics,
+    nodeAt,
+    hasPeers = () => members.length > 1 || join.length > 0,
+  }: SecurePortsDependencies,
 ): SecurePorts | undefined {
   const { certificate, key, ca, reloadMs } = tls;
   if (certificate === undefined || key === undefined) return undefined;
@@ -47,7 +56,12 @@ export function securePorts(
     tls.peers === 'off' ? undefined : (bearer: Caller) => impostorProblem(bearer, node, names);
   const certificates = new Certificates(
     { env, log },
-    { files: { certificate, key, ca }, reloadMs, problemOf },
+    {
+      files: { certificate, key, ca },
+      reloadMs,
+      problemOf,
+      hasPeers: tls.peers === 'off' ? undefined : hasPeers,
+    },
   );
   metrics.certificateDaysLeft.readWith(() => certificates.daysLeft);
   const bounds = {

@@ -3,19 +3,22 @@
  * Kubernetes switches a symbolic link above them and network file systems tell nothing. Connections that are open go on as they began.
  */
 
-import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { ConfigError } from '../config/config-error.ts';
+import { decodeTextFile, readTextFile } from '../config/text-file.ts';
 import type { Caller } from '../core/tls/caller.ts';
 import { daysLeft, isOverdue, isValidAt, type Life } from '../core/tls/certificate-life.ts';
+import { certificateProblem } from '../core/tls/certificate-problem.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import {
+  type ChainLink,
   type CredentialFiles,
   type Credentials,
   type CredentialTexts,
   credentialsOf,
 } from './credentials.ts';
+import { mutualHandshakeError } from './tls-server.ts';
 
 export interface CertificatesDependencies {
   readonly env: Env;
@@ -28,6 +31,8 @@ export interface CertificatesOptions {
   readonly reloadMs: number;
   /** Says why other nodes would not accept the bearer of a certificate as this node. */
   readonly problemOf?: ((bearer: Caller) => string | undefined) | undefined;
+  /** Whether other nodes have to accept the certificate. Default: no. A single node may use a server-only certificate. */
+  readonly hasPeers?: (() => boolean) | undefined;
 }
 
 export class Certificates {
@@ -35,6 +40,7 @@ export class Certificates {
   readonly #log: Logger;
   readonly #files: CredentialFiles;
   readonly #problemOf: CertificatesOptions['problemOf'];
+  readonly #hasPeers: CertificatesOptions['hasPeers'];
   readonly #timer: Timer;
   readonly #listeners: (() => void)[] = [];
   #texts: CredentialTexts;
@@ -42,16 +48,25 @@ export class Certificates {
   /** What the last look found, if it could not be used. */
   #refused: string | undefined;
   #problem: string | undefined;
+  /** The credentials that passed the test handshake most recently. */
+  #accepted: Credentials | undefined;
+  /** Why other nodes reject the current certificate. */
+  #rejection: string | undefined;
+  #loggedAlarms: readonly string[] = [];
   #isLooking = false;
 
   /** Throws ConfigError when the files cannot be used. */
-  constructor({ env, log }: CertificatesDependencies, { files, reloadMs, problemOf }: CertificatesOptions) {
+  constructor(
+    { env, log }: CertificatesDependencies,
+    { files, reloadMs, problemOf, hasPeers }: CertificatesOptions,
+  ) {
     this.#env = env;
     this.#log = log;
     this.#files = files;
     this.#problemOf = problemOf;
+    this.#hasPeers = hasPeers;
     try {
-      const read = (path: string): string => readFileSync(path, 'utf8');
+      const read = readTextFile;
       const { certificate, key, ca } = files;
       this.#texts = { certificate: read(certificate), key: read(key), ca: ca === undefined ? ca : read(ca) };
       this.#current = credentialsOf(this.#texts, files);
@@ -62,6 +77,7 @@ export class Certificates {
     if (problem !== undefined)
       log.warn(`other nodes will not accept the certificate of this node: ${problem}`);
     this.#timer = env.timers.every(reloadMs, () => void this.look());
+    void this.#checkCurrent();
   }
 
   get current(): Credentials {
@@ -73,22 +89,24 @@ export class Certificates {
     this.#listeners.push(listener);
   }
 
-  /** Days until the certificate of this node expires, and that of its authority. */
+  /** Days until the first certificate of each role in the chain expires. */
   get daysLeft(): readonly (readonly [certificate: string, days: number])[] {
-    const { life, authorityLife } = this.#current;
-    const lives = [['node', life] as const, ['authority', authorityLife] as const];
-    return lives.flatMap(([name, each]) => (each === undefined ? [] : [[name, daysLeft(each, this.#nowMs)]]));
+    const days = new Map<string, number>();
+    for (const { role, life } of this.#current.chain) {
+      days.set(role, Math.min(days.get(role) ?? Number.POSITIVE_INFINITY, daysLeft(life, this.#nowMs)));
+    }
+    return [...days];
   }
 
   /** What needs attention, a sentence each. */
   get alarms(): readonly string[] {
-    const { life, authorityLife } = this.#current;
-    const alarms = [lifeAlarm('the certificate of this node', life, this.#nowMs)];
-    if (authorityLife !== undefined) {
-      alarms.push(lifeAlarm('the authority of the certificates', authorityLife, this.#nowMs));
-    }
-    if (this.#problem !== undefined) alarms.push(`new certificates are not used: ${this.#problem}`);
-    return alarms.filter((alarm) => alarm !== undefined);
+    const unused = this.#problem === undefined ? [] : [`new certificates are not used: ${this.#problem}`];
+    return [...this.#currentAlarms, ...unused];
+  }
+
+  get #currentAlarms(): readonly string[] {
+    const alarms = this.#current.chain.map((link) => lifeAlarm(nameOf(link), link.life, this.#nowMs));
+    return [...alarms, this.#rejection].filter((alarm) => alarm !== undefined);
   }
 
   /** Reads the files, and uses what is new in them. If it is not usable, the node keeps what it has. */
@@ -99,13 +117,14 @@ export class Certificates {
       const { certificate, key, ca } = this.#files;
       const [newCertificate, newKey, newCa] = await Promise.all(
         [certificate, key, ca].map(async (path) =>
-          path === undefined ? path : await readFile(path, 'utf8'),
+          path === undefined ? path : decodeTextFile(path, await readFile(path)),
         ),
       );
-      this.#take({ certificate: newCertificate as string, key: newKey as string, ca: newCa });
+      await this.#take({ certificate: newCertificate as string, key: newKey as string, ca: newCa });
     } catch (error) {
       this.#refuse((error as Error).message, (error as Error).message);
     } finally {
+      await this.#checkCurrent();
       this.#isLooking = false;
     }
   }
@@ -114,7 +133,7 @@ export class Certificates {
     this.#timer.cancel();
   }
 
-  #take(texts: CredentialTexts): void {
+  async #take(texts: CredentialTexts): Promise<void> {
     const found = JSON.stringify(texts);
     if (found === JSON.stringify(this.#texts)) {
       this.#refused = undefined;
@@ -124,13 +143,8 @@ export class Certificates {
     let credentials: Credentials;
     try {
       credentials = credentialsOf(texts, this.#files);
-      const isBetter =
-        isValidAt(credentials.life, this.#nowMs) || !isValidAt(this.#current.life, this.#nowMs);
-      if (!isBetter) throw new Error(`${this.#files.certificate} has expired or is not valid yet`);
-      const problem = this.#problemOf?.(credentials.bearer);
-      // A node that began without a name for others goes on so.
-      if (problem !== undefined && this.#problemOf?.(this.#current.bearer) === undefined)
-        throw new Error(`${this.#files.certificate}: ${problem}`);
+      const problem = await this.#regression(credentials);
+      if (problem !== undefined) throw new Error(problem);
     } catch (error) {
       this.#refuse(found, (error as Error).message);
       return;
@@ -140,7 +154,66 @@ export class Certificates {
     this.#refused = undefined;
     this.#problem = undefined;
     for (const listener of this.#listeners) listener();
-    this.#log.info(`new certificates are in use, until ${dayText(credentials.life)}`);
+    this.#log.info(`new certificates are in use, until ${dayText(credentials.chain[0].life)}`);
+  }
+
+  /** Returns a problem that the new credentials have and the current ones don't. */
+  async #regression(next: Credentials): Promise<string | undefined> {
+    const current = this.#current;
+    const file = this.#files.certificate;
+    const invalid = this.#invalidLink(next);
+    if (invalid !== undefined && this.#invalidLink(current) === undefined) {
+      return `${invalid.role === 'node' ? file : nameOf(invalid)} has expired or is not valid yet`;
+    }
+    const wrongName = this.#problemOf?.(next.bearer);
+    if (wrongName !== undefined && this.#problemOf?.(current.bearer) === undefined)
+      return `${file}: ${wrongName}`;
+    if (!next.allowsServerAuth && current.allowsServerAuth) {
+      return `${file} is not a server certificate: its extended key usage lacks serverAuth`;
+    }
+    if (this.#hasPeers?.() !== true) return undefined;
+    const rejection = await this.#rejectionOf(next);
+    return rejection !== undefined && (await this.#rejectionOf(current)) === undefined
+      ? rejection
+      : undefined;
+  }
+
+  #invalidLink({ chain }: Credentials): ChainLink | undefined {
+    return chain.find(({ life }) => !isValidAt(life, this.#nowMs));
+  }
+
+  /** Why nodes that trust the same authorities as this node would reject the certificate. */
+  async #rejectionOf({ context }: Credentials): Promise<string | undefined> {
+    const code = await mutualHandshakeError(context);
+    if (code === undefined) return undefined;
+    const { certificate, ca } = this.#files;
+    const rejected = `nodes that trust ${ca} reject ${certificate}`;
+    switch (certificateProblem(code)) {
+      case 'wrong-use':
+        return `${rejected}: its extended key usage, and that of its issuers, must allow both serverAuth and clientAuth`;
+      case 'untrusted':
+        return `${rejected}: append the intermediate certificates to it, or add its issuer to tls.ca`;
+      default:
+        return `${rejected}: ${code}`;
+    }
+  }
+
+  /** Logs each new alarm once. After a certificate expires, clients can't fetch status or metrics, so only the log shows the cause. */
+  async #checkCurrent(): Promise<void> {
+    const current = this.#current;
+    // An expired certificate has its own alarm.
+    const isInvalid = this.#invalidLink(current) !== undefined;
+    if (this.#hasPeers?.() === true && !isInvalid && this.#accepted !== current) {
+      const rejection = await this.#rejectionOf(current);
+      if (current !== this.#current) return;
+      this.#rejection = rejection;
+      if (rejection === undefined) this.#accepted = current;
+    } else this.#rejection = undefined;
+    const alarms = this.#currentAlarms;
+    for (const alarm of alarms) {
+      if (!this.#loggedAlarms.includes(alarm)) this.#log[isInvalid ? 'error' : 'warn'](alarm);
+    }
+    this.#loggedAlarms = alarms;
   }
 
   /** Somebody may be writing the files at this moment, so people hear of a problem only when it is found twice. */
@@ -155,6 +228,11 @@ export class Certificates {
   get #nowMs(): number {
     return this.#env.clock.wallMicros() / 1000;
   }
+}
+
+function nameOf({ role, subject }: ChainLink): string {
+  if (role === 'node') return 'the certificate of this node';
+  return `the ${role === 'authority' ? 'CA' : role} certificate ${JSON.stringify(subject)}`;
 }
 
 function lifeAlarm(what: string, life: Life, nowMs: number): string | undefined {

@@ -1,9 +1,10 @@
 /** What a node shows others and whom it trusts: a certificate, its key, and the authorities, read from PEM files and checked together. */
 
-import { constants, createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
+import { constants, type X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { type Caller, callerOf } from '../core/tls/caller.ts';
 import type { Life } from '../core/tls/certificate-life.ts';
+import { certificatesIn, checkPrivateKey, normalizePem } from './pem.ts';
 
 /** Paths of the files. */
 export interface CredentialFiles {
@@ -20,16 +21,29 @@ export type CredentialTexts = CredentialFiles;
 export interface Credentials {
   /** For everything in `node:tls` that takes a certificate. */
   readonly context: SecureContextOptions;
-  readonly life: Life;
+  /** The node's own certificate, followed by each issuer that the files contain. */
+  readonly chain: readonly [ChainLink, ...ChainLink[]];
   /** Whom the certificate names. */
   readonly bearer: Caller;
-  /** That of the authority that signed the certificate. `undefined`: it is not among the authorities of the file. */
-  readonly authorityLife: Life | undefined;
+  /** False if the extended key usage of the certificate rules out TLS servers. */
+  readonly allowsServerAuth: boolean;
 }
+
+/** One certificate in the chain of a node. */
+export interface ChainLink {
+  /** An `intermediate` comes from the certificate file, and an `authority` comes from the CA file. */
+  readonly role: 'node' | 'intermediate' | 'authority';
+  readonly subject: string;
+  readonly life: Life;
+}
+
+const serverAuthOid = '1.3.6.1.5.5.7.3.1';
 
 /** TLS 1.2 with what HTTP/2 allows (RFC 9113, 9.2.2), and TLS 1.3. */
 const rules: SecureContextOptions = {
   minVersion: 'TLSv1.2',
+  // Vault and cert-manager often provide only the issuing CA, without its root.
+  allowPartialTrustChain: true,
   ciphers: [
     'TLS_AES_128_GCM_SHA256',
     'TLS_AES_256_GCM_SHA384',
@@ -47,50 +61,52 @@ const rules: SecureContextOptions = {
 
 /** Checks the texts and puts them together. Throws an Error that names the file and says what is wrong with it. */
 export function credentialsOf(texts: CredentialTexts, files: CredentialFiles): Credentials {
-  const [leaf] = certificatesIn(texts.certificate, files.certificate) as [X509Certificate];
-  const authorities = texts.ca === undefined ? [] : certificatesIn(texts.ca, files.ca as string);
-  if (!leaf.checkPrivateKey(keyIn(texts.key, files.key))) {
-    throw new Error(`${files.key} does not belong to ${files.certificate}`);
-  }
-  const context = { ...rules, cert: texts.certificate, key: texts.key, ca: texts.ca };
+  const cert = normalizePem(texts.certificate);
+  const key = normalizePem(texts.key);
+  const ca = texts.ca === undefined ? undefined : normalizePem(texts.ca);
+  const [leaf, ...intermediates] = certificatesIn(cert, files.certificate);
+  const authorities = ca === undefined ? [] : certificatesIn(ca, files.ca as string);
+  checkPrivateKey(leaf, key, files);
+  const context = { ...rules, cert, key, ca };
   try {
     createSecureContext(context);
   } catch (cause) {
     throw new Error(`${files.certificate} cannot be used: ${(cause as Error).message}`, { cause });
   }
-  const signer = authorities.find(
-    (authority) => leaf.checkIssued(authority) && leaf.verify(authority.publicKey),
-  );
   return {
     context,
-    life: lifeOf(leaf),
+    chain: chainOf(leaf, intermediates, authorities),
     bearer: callerOf('', leaf.subjectAltName),
-    authorityLife: signer === undefined ? undefined : lifeOf(signer),
+    allowsServerAuth: leaf.keyUsage?.includes(serverAuthOid) ?? true,
   };
+}
+
+/** Follows the issuers as OpenSSL does: it prefers trusted certificates, and among renewed copies the one that expires last. */
+function chainOf(
+  leaf: X509Certificate,
+  intermediates: readonly X509Certificate[],
+  authorities: readonly X509Certificate[],
+): Credentials['chain'] {
+  const lastToExpireFirst = (certificates: readonly X509Certificate[]): X509Certificate[] =>
+    certificates.toSorted((a, b) => b.validToDate.getTime() - a.validToDate.getTime());
+  const isIssuedBy = (certificate: X509Certificate, issuer: X509Certificate): boolean =>
+    certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
+  const link = (role: ChainLink['role'], certificate: X509Certificate): ChainLink => ({
+    role,
+    subject: (certificate.subject ?? '').replaceAll('\n', ', '),
+    life: lifeOf(certificate),
+  });
+  const candidates = [...lastToExpireFirst(authorities), ...lastToExpireFirst(intermediates)];
+  const chain: [ChainLink, ...ChainLink[]] = [link('node', leaf)];
+  for (let last = leaf; last === leaf || !isIssuedBy(last, last); ) {
+    const index = candidates.findIndex((candidate) => isIssuedBy(last, candidate));
+    if (index < 0) break;
+    [last] = candidates.splice(index, 1) as [X509Certificate];
+    chain.push(link(authorities.includes(last) ? 'authority' : 'intermediate', last));
+  }
+  return chain;
 }
 
 export function lifeOf({ validFromDate, validToDate }: X509Certificate): Life {
   return { notBeforeMs: validFromDate.getTime(), notAfterMs: validToDate.getTime() };
-}
-
-function certificatesIn(text: string, file: string): readonly X509Certificate[] {
-  const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
-  // A copy that broke off would otherwise leave out some authorities.
-  if (blocks.length !== text.split('-----BEGIN CERTIFICATE-----').length - 1) {
-    throw new Error(`${file} is damaged or was not written completely`);
-  }
-  if (blocks.length === 0) throw new Error(`${file} holds no certificate in PEM form`);
-  try {
-    return blocks.map((block) => new X509Certificate(block));
-  } catch (cause) {
-    throw new Error(`${file} is damaged: ${(cause as Error).message}`, { cause });
-  }
-}
-
-function keyIn(text: string, file: string): KeyObject {
-  try {
-    return createPrivateKey(text);
-  } catch (cause) {
-    throw new Error(`${file} holds no private key in PEM form without a passphrase`, { cause });
-  }
 }

@@ -15,6 +15,7 @@ import type { Logger } from '../observe/log.ts';
 import type { Certificates } from './certificates.ts';
 import { markCaller } from './connection-caller.ts';
 import { lifeOf } from './credentials.ts';
+import { setServerContext } from './tls-server.ts';
 
 export type Requirement = 'off' | 'optional' | 'required';
 
@@ -84,14 +85,14 @@ export class Gate {
     this.#dependencies = dependencies;
     this.#options = options;
     this.#server = createServer({
-      ...certificates.current.context,
       requestCert: options.certificates !== 'off',
       rejectUnauthorized: false,
       ALPNProtocols: [options.protocol],
     });
+    setServerContext(this.#server, certificates.current.context);
     this.#server.on('secureConnection', (socket) => this.#secured(socket));
     this.#server.on('tlsClientError', (error, socket) => this.#broken(error, socket));
-    certificates.onChange(() => this.#server.setSecureContext(certificates.current.context));
+    certificates.onChange(() => setServerContext(this.#server, certificates.current.context));
   }
 
   /** Connections whose handshake has not ended. */

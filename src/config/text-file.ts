@@ -1,0 +1,34 @@
+/** Reads small text files, such as certificates, keys and tokens, in UTF-8 or UTF-16. */
+
+import { closeSync, openSync, readSync } from 'node:fs';
+import { encodingOf } from './text-encoding.ts';
+
+/** A bundle of all public certificate authorities is about 250 KiB. */
+const bytesMax = 4 * 1024 * 1024;
+
+/** Reads a file or a pipe, and stops as soon as it exceeds the size limit. Throws an error that names the file. */
+export function readTextFile(path: string): string {
+  const bytes = Buffer.allocUnsafe(bytesMax + 1);
+  const file = openSync(path, 'r');
+  let length = 0;
+  try {
+    let read: number;
+    do {
+      read = readSync(file, bytes, length, bytes.length - length, null);
+      length += read;
+    } while (read > 0 && length < bytes.length);
+  } catch (cause) {
+    throw new Error(`cannot read ${path}: ${(cause as Error).message}`, { cause });
+  } finally {
+    closeSync(file);
+  }
+  return decodeTextFile(path, bytes.subarray(0, length));
+}
+
+/** Decodes the content of a file, drops its byte-order mark, and converts its line endings to LF. */
+export function decodeTextFile(path: string, bytes: Uint8Array): string {
+  if (bytes.length > bytesMax) {
+    throw new Error(`${path} is larger than 4 MiB; check that this is the right file`);
+  }
+  return new TextDecoder(encodingOf(bytes)).decode(bytes).replace(/\r+\n?/g, '\n');
+}
