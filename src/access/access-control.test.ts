@@ -220,8 +220,13 @@ test('a JWT that nobody could check yet is no wrong one, and a good one may be w
   const mayRead = (): string | undefined => caller.refusal('read', { kind: 'cluster' })?.kind;
   expect(caller.objection()).toMatchObject({ kind: 'overloaded', retryAfterMs: 1_000 });
   expect(mayRead()).toBe('overloaded');
-  expect(world.refused).toEqual([]);
   const untilMicros = Number.POSITIVE_INFINITY;
+  result = { kind: 'keys-unavailable', untilMicros };
+  expect(caller.objection()).toMatchObject({
+    kind: 'overloaded',
+    problem: expect.stringContaining('provider'),
+  });
+  expect(world.refused).toEqual([]);
   result = { kind: 'valid', identity: 'alice', untilMicros };
   expect([caller.objection(), mayRead()]).toEqual([undefined, undefined]);
   // The verifier has forgotten it, and knows nothing else.

@@ -2,24 +2,26 @@
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
+import { createServer as createSecureServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type CryptoKey, exportJWK, generateKeyPair, type JWTPayload, SignJWT } from 'jose';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fake-env.ts';
+import { TestAuthority } from '../../test/support/test-authority.ts';
 import type { VerifiedToken } from '../core/access/identify-caller.ts';
 import { silentLogger } from '../observe/log.ts';
 import { JwtVerifier } from './jwt-verifier.ts';
 
 interface Pair {
   readonly alg: string;
-  readonly kid: string;
+  readonly kid: string | undefined;
   readonly privateKey: CryptoKey;
   readonly jwk: object;
 }
 
-const pairOf = async (alg: string, kid: string): Promise<Pair> => {
+const pairOf = async (alg: string, kid?: string): Promise<Pair> => {
   const { publicKey, privateKey } = await generateKeyPair(alg, { extractable: true });
   return { alg, kid, privateKey, jwk: { ...(await exportJWK(publicKey)), alg, kid } };
 };
@@ -64,7 +66,9 @@ class World {
   sign({ alg, kid, privateKey }: Pair, claims: JWTPayload = {}): Promise<string> {
     const now = Math.floor(this.env.clock.wallMicros() / 1_000_000);
     const usual = { iss: 'https://login.example.com', aud: 'kindred', sub: 'alice', exp: now + 60 };
-    return new SignJWT({ ...usual, ...claims }).setProtectedHeader({ alg, kid }).sign(privateKey);
+    return new SignJWT({ ...usual, ...claims })
+      .setProtectedHeader({ alg, ...(kid !== undefined && { kid }) })
+      .sign(privateKey);
   }
 
   async check(token: string): Promise<VerifiedToken | undefined> {
@@ -117,7 +121,8 @@ test('a new key is found when a token names it, and an old one ends', async () =
   world.env.advance(11_000);
   expect(await world.check(token)).toMatchObject({ kind: 'valid' });
   expect(asked).toBe(2);
-  world.env.advance(300_000);
+  // Stop at the periodic refresh, before its timeout.
+  world.env.advance(289_000);
   expect(await world.check(await world.sign(pairs[0] as Pair))).toMatchObject({ kind: 'invalid' });
 });
 
@@ -175,13 +180,22 @@ test('while the keys cannot be read, the last ones stay in use', async () => {
   const path = join(folder, 'keys.json');
   const world = new World(path);
   const token = await world.sign(pairs[2] as Pair);
-  expect(await world.check(token)).toMatchObject({ problem: expect.stringContaining('could not be read') });
-  writeFileSync(path, JSON.stringify({ keys: pairs.map(({ jwk }) => jwk) }));
+  expect(await world.check(token)).toMatchObject({ kind: 'keys-unavailable' });
+  const { keys } = world.verifier;
+  expect(keys.alarms).toEqual([expect.stringMatching(/cannot verify any JWT: ENOENT/)]);
+  writeFileSync(path, `\ufeff${JSON.stringify({ keys: pairs.map(({ jwk }) => jwk) })}`, 'utf16le');
+  // The node retries without waiting for a token.
   world.env.advance(11_000);
+  await expect.poll(() => keys.alarms).toEqual([]);
+  expect([keys.count, keys.ageMs]).toEqual([3, 0]);
   expect(await world.check(token)).toMatchObject({ kind: 'valid' });
   rmSync(path);
   world.env.advance(301_000);
+  await expect.poll(() => keys.alarms).toEqual([expect.stringContaining('even if the provider has revoked')]);
+  expect(keys.ageMs).toBe(301_000);
   expect(await world.check(await world.sign(pairs[2] as Pair))).toMatchObject({ kind: 'valid' });
+  const newer = await world.sign(await pairOf('ES256', 'newer'));
+  expect(await world.check(newer)).toMatchObject({ kind: 'keys-unavailable' });
 });
 
 test('no connection to the provider is kept, because it may close it before the next time', async () => {
@@ -193,6 +207,51 @@ test('no connection to the provider is kept, because it may close it before the 
 test('an address that sends the node elsewhere is not followed', async () => {
   const world = new World(`${url}/moved`);
   const result = await world.check(await world.sign(pairs[0] as Pair));
-  expect(result).toMatchObject({ problem: expect.stringContaining('could not be read') });
+  expect(result).toMatchObject({ kind: 'keys-unavailable' });
   expect(asked).toBe(1);
+});
+
+test('a token without a key ID is tried against all keys, including newly published ones', async () => {
+  const world = new World();
+  const [first, second, stranger] = await Promise.all([pairOf('ES256'), pairOf('ES256'), pairOf('ES256')]);
+  published = [first];
+  expect(await world.check(await world.sign(first))).toMatchObject({ kind: 'valid' });
+  published = [first, second];
+  world.env.advance(11_000);
+  expect(await world.check(await world.sign(second))).toMatchObject({ kind: 'valid' });
+  expect(await world.check(await world.sign(second, { aud: 'other' }))).toMatchObject({
+    problem: expect.stringContaining('claim "aud"'),
+  });
+  expect(await world.check(await world.sign(stranger))).toMatchObject({
+    problem: expect.stringContaining('none of the keys'),
+  });
+});
+
+test.each(['PS256', 'ES384'])('a token signed with %s is accepted', async (alg) => {
+  const world = new World();
+  const pair = await pairOf(alg, 'k');
+  published = [pair];
+  expect(await world.check(await world.sign(pair))).toMatchObject({ kind: 'valid' });
+});
+
+test.each([
+  ['jwt-svid', 'valid', []],
+  ['x509-svid', 'invalid', [expect.stringContaining('contains no public')]],
+  ['enc', 'invalid', [expect.stringContaining('contains no public')]],
+])('a key with "use": "%s" makes its tokens %s', async (use, kind, alarms) => {
+  const world = new World();
+  const pair = pairs[1] as Pair;
+  published = [{ ...pair, jwk: { ...pair.jwk, use } }];
+  expect(await world.check(await world.sign(pair))).toMatchObject({ kind });
+  expect(world.verifier.keys.alarms).toEqual(alarms);
+});
+
+test('a provider with an untrusted certificate is reported at startup', async () => {
+  const { certificate, key } = await (await TestAuthority.create()).issue('node', 'provider');
+  const provider = createSecureServer({ cert: certificate, key });
+  await new Promise<void>((resolve) => provider.listen(0, '127.0.0.1', resolve));
+  onTestFinished(() => void provider.close());
+  const { keys } = new World(`https://127.0.0.1:${(provider.address() as AddressInfo).port}`).verifier;
+  await keys.start();
+  expect(keys.alarms).toEqual([expect.stringMatching(/certificate is not trusted.*NODE_EXTRA_CA_CERTS/)]);
 });

@@ -4,13 +4,13 @@
  */
 
 import { hash } from 'node:crypto';
-import { errors, jwtVerify } from 'jose';
+import { decodeProtectedHeader, errors, type JWTPayload, type JWTVerifyOptions, jwtVerify } from 'jose';
 import type { JwtConfig } from '../config/access-config.ts';
 import type { VerifiedToken } from '../core/access/identify-caller.ts';
 import type { Clock } from '../env/env.ts';
 import { KeySet, type KeySetDependencies } from './key-set.ts';
 
-const algorithms = ['RS256', 'ES256', 'EdDSA'];
+const algorithms = 'RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 ES512 EdDSA Ed25519'.split(' ');
 /** Clocks of machines differ by that much. */
 const toleranceSeconds = 30;
 /** A token that was wrong may soon be right: the node may get a new key, or a clock may be corrected. */
@@ -31,9 +31,9 @@ interface CheckedToken {
 }
 
 export class JwtVerifier {
+  readonly keys: KeySet;
   readonly #clock: Clock;
   readonly #config: JwtConfig;
-  readonly #keys: KeySet;
   readonly #valid = new Map<string, CheckedToken>();
   /** Kept apart from the good tokens, because strangers could otherwise make the node forget those. */
   readonly #invalid = new Map<string, CheckedToken>();
@@ -46,12 +46,12 @@ export class JwtVerifier {
   constructor(dependencies: KeySetDependencies, config: JwtConfig) {
     this.#clock = dependencies.env.clock;
     this.#config = config;
-    this.#keys = new KeySet(dependencies, config.keys);
+    this.keys = new KeySet(dependencies, config.keys);
   }
 
   /** Changes when a token that was good may not be so any more: ask for its result again. */
   get revision(): number {
-    return this.#keys.version + this.#withdrawn;
+    return this.keys.version + this.#withdrawn;
   }
 
   /** Resolves when `resultOf` knows the token. `undefined`: it does already, or too many others are checked. */
@@ -81,11 +81,11 @@ export class JwtVerifier {
   }
 
   stop(): void {
-    this.#keys.stop();
+    this.keys.stop();
   }
 
   #isCurrent({ result, keysVersion }: CheckedToken): boolean {
-    return keysVersion === this.#keys.version && this.#clock.wallMicros() < result.untilMicros;
+    return keysVersion === this.keys.version && this.#clock.wallMicros() < result.untilMicros;
   }
 
   #remember(name: string, checked: CheckedToken | undefined): void {
@@ -102,7 +102,7 @@ export class JwtVerifier {
   /** `undefined`: too many others wait for the keys. */
   async #check(token: string): Promise<CheckedToken | undefined> {
     const checked = await this.#checkNow(token);
-    const reading = checked.lacksKey ? this.#keys.readAgain() : undefined;
+    const reading = checked.lacksKey ? this.keys.readAgain() : undefined;
     if (reading === undefined) return checked;
     if (this.#waiting >= waitingMax) return undefined;
     this.#waiting++;
@@ -115,13 +115,13 @@ export class JwtVerifier {
   async #checkNow(token: string): Promise<CheckedToken> {
     const { issuer, audience, identityClaim } = this.#config;
     const nowMicros = this.#clock.wallMicros();
-    const keysVersion = this.#keys.version;
+    const keysVersion = this.keys.version;
     const invalid = (problem: string, lacksKey = false): CheckedToken => {
       const untilMicros = nowMicros + doubtMicros;
       return { result: { kind: 'invalid', problem, untilMicros }, keysVersion, lacksKey };
     };
     try {
-      const { payload } = await jwtVerify(token, this.#keys.find, {
+      const payload = await this.#verifiedPayload(token, {
         issuer,
         audience,
         algorithms,
@@ -136,7 +136,35 @@ export class JwtVerifier {
       return { result: { kind: 'valid', identity, untilMicros }, keysVersion, lacksKey: false };
     } catch (error) {
       const lacksKey = error instanceof errors.JWKSNoMatchingKey || error instanceof errors.JWKSInvalid;
+      if (lacksKey && this.keys.isFailing) {
+        const result = { kind: 'keys-unavailable', untilMicros: nowMicros + doubtMicros } as const;
+        return { result, keysVersion, lacksKey };
+      }
       return invalid(`the token is not accepted: ${reasonOf(error as Error, nowMicros)}`, lacksKey);
+    }
+  }
+
+  /** The `kid` header is optional, so a token without it is tried against every key of its type. */
+  async #verifiedPayload(token: string, options: JWTVerifyOptions): Promise<JWTPayload> {
+    try {
+      return (await jwtVerify(token, this.keys.find, options)).payload;
+    } catch (error) {
+      if (error instanceof errors.JWKSMultipleMatchingKeys) {
+        for await (const key of error) {
+          try {
+            return (await jwtVerify(token, key, options)).payload;
+          } catch (failure) {
+            if (!(failure instanceof errors.JWSSignatureVerificationFailed)) throw failure;
+          }
+        }
+      } else if (
+        !(error instanceof errors.JWSSignatureVerificationFailed) ||
+        decodeProtectedHeader(token).kid !== undefined
+      ) {
+        throw error;
+      }
+      // The provider may have rotated its keys since they were loaded.
+      throw new errors.JWKSNoMatchingKey();
     }
   }
 }
@@ -150,8 +178,10 @@ function reasonOf(error: Error, nowMicros: number): string {
   }
   if (error instanceof errors.JWKSNoMatchingKey) return 'none of the keys of the issuer has signed it';
   if (error instanceof errors.JWSSignatureVerificationFailed) return 'its signature is wrong';
-  if (error instanceof errors.JOSEAlgNotAllowed) return `it must be signed with ${algorithms.join(', ')}`;
+  if (error instanceof errors.JOSEAlgNotAllowed)
+    return `it must be signed with one of ${algorithms.join(', ')}`;
   if (error instanceof errors.JWKSInvalid)
     return 'the keys of its issuer could not be read, as the log of this node says';
-  return 'it is no JSON Web Token';
+  if (error instanceof errors.JOSEError) return 'it is not a JSON Web Token';
+  return `the issuer's key cannot be used: ${error.message}`;
 }

@@ -4,17 +4,21 @@
  */
 
 import { readFile } from 'node:fs/promises';
-import { createLocalJWKSet, errors, type JSONWebKeySet, type JWTVerifyGetKey } from 'jose';
+import { createLocalJWKSet, errors, type JSONWebKeySet, type JWK, type JWTVerifyGetKey } from 'jose';
 import { isUrl } from '../config/access-config.ts';
+import { decodeTextFile } from '../config/text-file.ts';
+import { certificateProblem } from '../core/tls/certificate-problem.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 
 /** A key that the provider has withdrawn is accepted for about so long. */
 const refreshMs = 300_000;
-/** Unknown keys make the node read the set this often at most, or strangers could have it ask all the time. */
+/** Unknown keys make the node read the set this often at most, or strangers could have it ask all the time. Failed reads are retried at this interval. */
 const pauseMs = 10_000;
 const fetchMsMax = 5_000;
 const lengthMax = 1024 * 1024;
+const noSigningKey =
+  'access.jwt.keys contains no public RSA, EC or OKP signing key, so this node rejects every JWT';
 
 export interface KeySetDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
@@ -24,10 +28,15 @@ export interface KeySetDependencies {
 export class KeySet {
   readonly #dependencies: KeySetDependencies;
   readonly #source: string;
-  readonly #timer: Timer;
+  readonly #timers: readonly Timer[];
   #text: string | undefined;
   #keys: JWTVerifyGetKey | undefined;
   #version = 0;
+  #count = 0;
+  /** When the keys were last loaded. Initially, when the node started. */
+  #loadedMs: number;
+  /** Why the last read failed. */
+  #failure: string | undefined;
   /** When reading was begun last. */
   #readMs = Number.NEGATIVE_INFINITY;
   #reading: Promise<void> | undefined;
@@ -35,7 +44,45 @@ export class KeySet {
   constructor(dependencies: KeySetDependencies, source: string) {
     this.#dependencies = dependencies;
     this.#source = source;
-    this.#timer = dependencies.env.timers.every(refreshMs, () => void this.#read());
+    const { clock, timers } = dependencies.env;
+    this.#loadedMs = clock.monotonicMs();
+    this.#timers = [
+      timers.every(refreshMs, () => void this.#read()),
+      timers.every(pauseMs, () => {
+        if (this.isFailing) void this.#read();
+      }),
+    ];
+  }
+
+  /** Loads the keys for the first time. Also resolves if that fails, because the node can still serve clients with other credentials. */
+  async start(): Promise<void> {
+    await this.#read();
+    // The first token with an unknown key may trigger a read immediately.
+    this.#readMs = Number.NEGATIVE_INFINITY;
+  }
+
+  /** Whether the last read failed, so the provider may have keys that this node lacks. */
+  get isFailing(): boolean {
+    return this.#failure !== undefined;
+  }
+
+  /** The number of keys that can verify a signature. */
+  get count(): number {
+    return this.#count;
+  }
+
+  get ageMs(): number {
+    return this.#dependencies.env.clock.monotonicMs() - this.#loadedMs;
+  }
+
+  get alarms(): readonly string[] {
+    if (this.#failure === undefined)
+      return this.#keys !== undefined && this.#count === 0 ? [noSigningKey] : [];
+    const effect =
+      this.#keys === undefined
+        ? 'this node cannot verify any JWT'
+        : 'this node uses the last keys that it loaded, even if the provider has revoked them';
+    return [`cannot load access.jwt.keys, so ${effect}: ${this.#failure}`];
   }
 
   /** Grows with every change of the keys. */
@@ -49,14 +96,16 @@ export class KeySet {
     return await this.#keys(header, token);
   };
 
-  /** Resolves when the keys were read again, because one is missing. `undefined`: they were read a moment ago. */
+  /** Resolves when the keys were read again, because one is missing. `undefined`: they were read a moment ago, or the provider is down. */
   readAgain(): Promise<void> | undefined {
+    // Waiting for a provider that hangs would use up the time that the client needs to try another node.
+    if (this.isFailing) return undefined;
     const ageMs = this.#dependencies.env.clock.monotonicMs() - this.#readMs;
     return this.#reading ?? (ageMs < pauseMs ? undefined : this.#read());
   }
 
   stop(): void {
-    this.#timer.cancel();
+    for (const timer of this.#timers) timer.cancel();
   }
 
   #read(): Promise<void> {
@@ -67,26 +116,36 @@ export class KeySet {
   }
 
   async #load(): Promise<void> {
-    this.#readMs = this.#dependencies.env.clock.monotonicMs();
+    const { env, log } = this.#dependencies;
+    const source = this.#source;
+    this.#readMs = env.clock.monotonicMs();
     try {
-      const text = isUrl(this.#source) ? await this.#fetch() : await readFile(this.#source, 'utf8');
+      const text = isUrl(source) ? await this.#fetch() : decodeTextFile(source, await readFile(source));
       if (text.length > lengthMax) throw new Error(`more than ${lengthMax} characters`);
-      if (text === this.#text) return;
-      this.#keys = createLocalJWKSet(JSON.parse(text) as JSONWebKeySet);
-      this.#text = text;
-      this.#version++;
+      if (text !== this.#text) {
+        const keys = signingKeysIn(text);
+        this.#keys = createLocalJWKSet({ keys });
+        this.#count = keys.length;
+        this.#text = text;
+        this.#version++;
+        if (keys.length === 0) log.error({ source }, noSigningKey);
+      }
+      if (this.isFailing) log.info({ source }, 'loaded access.jwt.keys');
+      this.#failure = undefined;
+      this.#loadedMs = env.clock.monotonicMs();
     } catch (error) {
-      const { message } = error as Error;
-      this.#dependencies.log.error(
-        { source: this.#source, reason: message },
-        'the keys that check tokens (access.jwt.keys) cannot be read',
-      );
+      const reason = failureText(error as Error);
+      if (reason === this.#failure) return;
+      this.#failure = reason;
+      log.error({ source, reason }, 'the keys that check tokens (access.jwt.keys) cannot be read');
     }
   }
 
   async #fetch(): Promise<string> {
     const ending = new AbortController();
-    const timer = this.#dependencies.env.timers.after(fetchMsMax, () => ending.abort());
+    const timer = this.#dependencies.env.timers.after(fetchMsMax, () =>
+      ending.abort(new Error(`no response within ${fetchMsMax} ms`)),
+    );
     try {
       // The keys are those of this very address, and of none that it might name.
       const response = await fetch(this.#source, {
@@ -95,10 +154,35 @@ export class KeySet {
         // A busy node would use a kept connection that the provider has closed meanwhile, and reading would fail.
         headers: { connection: 'close' },
       });
-      if (!response.ok) throw new Error(`the answer has status ${response.status}`);
+      if (!response.ok) throw new Error(`the response has HTTP status ${response.status}`);
       return await response.text();
     } finally {
       timer.cancel();
     }
   }
+}
+
+function signingKeysIn(text: string): JWK[] {
+  const set = JSON.parse(text) as (Partial<JSONWebKeySet> & { readonly jwks_uri?: unknown }) | null;
+  if (typeof set?.jwks_uri === 'string') {
+    throw new Error(
+      `this is an OpenID discovery document; set access.jwt.keys to its jwks_uri, ${set.jwks_uri}`,
+    );
+  }
+  if (!Array.isArray(set?.keys)) throw new Error('this is not a JSON Web Key Set: it has no "keys" array');
+  // A SPIFFE bundle labels its token keys "jwt-svid", which jose would skip.
+  return set.keys
+    .filter(({ use = 'sig' }) => use === 'sig' || use === 'jwt-svid')
+    .filter(({ kty = '', d }) => ['RSA', 'EC', 'OKP'].includes(kty) && d === undefined)
+    .map((key) => ({ ...key, use: 'sig' }));
+}
+
+function failureText(error: Error): string {
+  if (error instanceof SyntaxError) return 'this is not a JSON Web Key Set: it is not valid JSON';
+  // fetch reports every network failure as "fetch failed", and keeps the reason in the cause.
+  const { code = '', message } = (
+    error.cause instanceof Error ? error.cause : error
+  ) as NodeJS.ErrnoException;
+  if (certificateProblem(code) !== 'untrusted') return message || code;
+  return `the provider's certificate is not trusted (${message}); set NODE_EXTRA_CA_CERTS to the file of its certificate authority`;
 }

@@ -64,7 +64,7 @@ export class CallRules {
       kind: 'invalid',
       reason: 'too-large',
       field: 'metadata',
-      problem: `${grouped(bytes)} bytes of request headers; the limit is ${grouped(this.#options.headerBytesMax)} bytes`,
+      problem: `${grouped(bytes)} bytes of request headers; the limit is ${grouped(this.#options.headerBytesMax)} bytes. Send a smaller token or fewer headers, or raise limits.header_bytes_max`,
     };
   }
 

@@ -164,7 +164,7 @@ export interface LimitConfig {
    * value of a bucket, each with 64 KiB for what surrounds them. Memory for requests that are still arriving: up to connections x streams x this.
    */
   readonly messageBytesMax: number;
-  /** Request headers of one call, in bytes. Default 8 KiB. */
+  /** Request headers of one call, in bytes. Default 32 KiB, which fits a token that lists several hundred groups. */
   readonly headerBytesMax: number;
   /**
    * Connections to one port that have not finished their TLS handshake or were refused. Default 500, and never more than half of `connectionsMax`.

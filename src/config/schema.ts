@@ -259,7 +259,7 @@ const shape = z.strictObject({
       batch_items_max: integer(1, 100_000).default(1000),
       batch_bytes_max: integer(KIB, 64 * MIB).default(4 * MIB),
       message_bytes_max: integer(64 * KIB, 128 * MIB).default(5 * MIB),
-      header_bytes_max: integer(KIB, 64 * KIB).default(8 * KIB),
+      header_bytes_max: integer(KIB, 64 * KIB).default(32 * KIB),
       handshakes_max: integer(1, 100_000).default(500),
       handshake_ms_max: integer(100, 60_000).default(5000),
       streams_per_connection_max: integer(1, 100_000).default(100),

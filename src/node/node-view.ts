@@ -96,7 +96,12 @@ function alarmsOf(parts: NodeParts, config: Config, unreadyReason: string | unde
       `${overdue} tombstones wait for a replica that has not been compared with for twice tombstones.grace_ms: bring it back`,
     );
   }
-  return [...alarms, ...(parts.security?.certificates.alarms ?? []), ...comparisonAlarms(parts, config)];
+  return [
+    ...alarms,
+    ...(parts.security?.certificates.alarms ?? []),
+    ...(parts.access.jwt?.keys.alarms ?? []),
+    ...comparisonAlarms(parts, config),
+  ];
 }
 
 function reasonWithoutVote({ storeRefill, levelStore }: NodeParts): string {
@@ -150,7 +155,7 @@ export function snapshotOf(
 ): NodeSnapshot {
   const { store, coordinator, peers, antiEntropy, trees, layout } = parts;
   const comparedMs = oldestComparisonMs(parts);
-  const ownDaysLeft = parts.security?.certificates.daysLeft[0]?.[1];
+  const chainDaysLeft = parts.security?.certificates.daysLeft.map(([, days]) => days);
   let hints = 0;
   for (const { count } of store.hints.targets().values()) hints += count;
   return {
@@ -174,7 +179,7 @@ export function snapshotOf(
       ...(comparedMs !== undefined && { comparison_oldest_ms: comparedMs }),
       // Ports on which other machines may speak plain text.
       plain_ports: plainPorts(config).length,
-      ...(ownDaysLeft !== undefined && { certificate_days_left: ownDaysLeft }),
+      ...(chainDaysLeft !== undefined && { certificate_days_left: Math.min(...chainDaysLeft) }),
       tree_partitions_unbuilt: trees.progress.unbuilt,
       event_loop_delay_ms: parts.background.eventLoopDelayMs,
       local_health: peers.healthScore,

@@ -52,6 +52,12 @@ export async function wireAccess(
   // The library is loaded only when it is needed, because most nodes do not use it.
   const jwt =
     access.jwt && new (await import('../access/jwt-verifier.ts')).JwtVerifier({ env, log }, access.jwt);
+  if (jwt !== undefined) {
+    const { keys } = jwt;
+    metrics.jwtKeys.readWith(() => keys.count);
+    metrics.jwtKeysAgeSeconds.readWith(() => keys.ageMs / 1000);
+    await keys.start();
+  }
   const control = new AccessControl(
     {
       clock: env.clock,

@@ -202,8 +202,16 @@ export class Metrics extends MetricSet {
 
   readonly certificateDaysLeft: GaugeReading = this.gauge(
     'kindred_certificate_days_left',
-    'Days until a certificate expires: that of this node, and that of its authority.',
+    'Days until a certificate in the chain of this node expires: node, intermediate or authority.',
     'certificate',
+  );
+  readonly jwtKeys: GaugeReading = this.gauge(
+    'kindred_jwt_keys',
+    'Keys of the identity provider that this node can verify tokens with.',
+  );
+  readonly jwtKeysAgeSeconds: GaugeReading = this.gauge(
+    'kindred_jwt_keys_age_seconds',
+    "Time since this node last loaded the identity provider's keys, or since it started if it never has.",
   );
   /** Connections that were not let in, by port and reason. */
   readonly connectionsRefused: CounterFamily = this.counter(

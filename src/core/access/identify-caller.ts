@@ -30,7 +30,9 @@ export type IdentifiedCaller =
 /** What was found out about a token of another issuer. `untilMicros`: when to check it again. */
 export type VerifiedToken =
   | { readonly kind: 'valid'; readonly identity: string; readonly untilMicros: number }
-  | { readonly kind: 'invalid'; readonly problem: string; readonly untilMicros: number };
+  | { readonly kind: 'invalid'; readonly problem: string; readonly untilMicros: number }
+  /** The node lacks the token's key and can't reach the issuer. Another node may have the key. */
+  | { readonly kind: 'keys-unavailable'; readonly untilMicros: number };
 
 /** How tokens are checked, which takes cryptography. */
 export interface TokenChecks {
@@ -43,6 +45,8 @@ export interface TokenChecks {
 
 const forEver = Number.POSITIVE_INFINITY;
 const tokenRetryMs = 1_000;
+/** Clients wait this long even before they try another node, so it is short. */
+const otherNodeRetryMs = 50;
 
 export function identifyCaller(
   table: AccessTable,
@@ -125,6 +129,11 @@ function byVerifiedToken(
   if (verified === undefined) {
     const problem = 'more new tokens come than this node can check; nothing was done';
     return { kind: 'unknown', problem, untilMicros: 0, retryAfterMs: tokenRetryMs };
+  }
+  if (verified.kind === 'keys-unavailable') {
+    const problem =
+      "this node cannot verify the token because it cannot load the identity provider's keys (see its log); nothing was done";
+    return { kind: 'unknown', problem, untilMicros: 0, retryAfterMs: otherNodeRetryMs };
   }
   const { untilMicros } = verified;
   if (verified.kind === 'invalid') return unknown(verified.problem, untilMicros);
