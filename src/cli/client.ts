@@ -10,6 +10,7 @@ import { CallFailure, callFailure } from './failure.ts';
 import { CallError, NodeConnection } from './node-connection.ts';
 import type { ClientTls } from './secure-socket.ts';
 import { UsageError } from './terminal.ts';
+import type { TokenSource } from './token-source.ts';
 
 /** A method that takes one message and answers one, as `src/gen` defines it. */
 interface UnaryMethod {
@@ -90,8 +91,9 @@ export class ClusterClient {
   readonly endpoints: readonly string[];
   /** `undefined`: plain text. */
   readonly tls: ClientTls | undefined;
-  /** Sent with every call. */
-  readonly token: string | undefined;
+  /** Pass this to another client, so that it also follows a rotated token file. */
+  readonly tokenSource: TokenSource | undefined;
+  private readonly secureClusterAt: ((endpoint: string) => Promise<string | undefined>) | undefined;
   private readonly timeoutMs: number;
   private readonly connections = new Map<string, NodeConnection>();
 
@@ -100,13 +102,21 @@ export class ClusterClient {
     options: {
       readonly timeoutMs: number;
       readonly tls?: ClientTls | undefined;
-      readonly token?: string | undefined;
+      readonly token?: string | TokenSource | undefined;
+      readonly secureClusterAt?: (endpoint: string) => Promise<string | undefined>;
     },
   ) {
     this.endpoints = endpoints;
     this.tls = options.tls;
-    this.token = options.token;
+    const { token } = options;
+    this.tokenSource = typeof token === 'string' ? () => token : token;
+    this.secureClusterAt = options.secureClusterAt;
     this.timeoutMs = options.timeoutMs;
+  }
+
+  /** The token to send now. It changes when its file is rotated. */
+  get token(): string | undefined {
+    return this.tokenSource?.();
   }
 
   /**
@@ -129,11 +139,19 @@ export class ClusterClient {
 
   /** The answer of `ask` through this endpoint and no other. Throws CallFailure. */
   async at<Answer>(endpoint: string, writes: boolean, ask: (node: Node) => Promise<Answer>): Promise<Answer> {
+    const { token } = this;
     try {
       return await ask(this.node(endpoint));
     } catch (error) {
-      if (error instanceof CallError) throw callFailure(error, { endpoint, writes });
-      throw error;
+      if (!(error instanceof CallError)) throw error;
+      const cluster = error.message.includes('takes TLS only')
+        ? await this.secureClusterAt?.(endpoint)
+        : undefined;
+      if (cluster !== undefined)
+        error.message += `. To use the certificates of your clusters file, add --cluster ${cluster}`;
+      const failure = callFailure(error, { endpoint, writes });
+      failure.hasNewToken = failure.code === 'UNAUTHENTICATED' && this.token !== token;
+      throw failure;
     }
   }
 
@@ -148,7 +166,7 @@ export class ClusterClient {
       connection = new NodeConnection(endpoint, {
         timeoutMs: this.timeoutMs,
         tls: this.tls,
-        token: this.token,
+        token: this.tokenSource,
       });
       this.connections.set(endpoint, connection);
     }
@@ -183,9 +201,14 @@ export class ClusterClient {
         if (!(error instanceof CallFailure)) throw error;
         const failure = mayHaveHappened ? error.afterUnknown() : error;
         // An error that somebody has to fix is more useful than the news that another node is down.
-        const saysLess = last?.isMistake === true && failure.reason === 'CONNECTION' && !failure.isMistake;
+        const saysLess =
+          (last?.isMistake === true || last?.reason === 'NODE_OVERLOADED') &&
+          failure.reason === 'CONNECTION' &&
+          !failure.isMistake;
         if (!saysLess || failure.outcome === 'unknown') last = failure;
-        if (!error.isOfThisEndpoint || (isOnce && error.outcome === 'unknown')) break;
+        // A node also reports overload when it can't load the identity provider's keys.
+        const mayWorkElsewhere = error.isOfThisEndpoint || error.reason === 'NODE_OVERLOADED';
+        if (!mayWorkElsewhere || (isOnce && error.outcome === 'unknown')) break;
         if (error.outcome === 'unknown') mayHaveHappened = true;
       }
     }

@@ -121,7 +121,7 @@ test('a token is for the default cluster, and does not lead away from it', async
     [{ token: 'mine' }, {}, 'mine'],
   ] as const) {
     const settings = await connectionSettings({ endpoint: [], ...flags }, { ...environment, ...variables });
-    expect(settings).toMatchObject({ ...found, token });
+    expect({ ...settings, token: settings.token?.() }).toMatchObject({ ...found, token });
   }
 });
 

@@ -3,13 +3,16 @@
  * kubectl has one. (It calls them contexts. Here a context is what a client has seen of a key.)
  */
 
-import { X509Certificate } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import type { X509Certificate } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import { readTextFile } from '../config/text-file.ts';
+import { checkPrivateKey, firstCertificateIn, normalizePem } from '../tls/pem.ts';
 import { parseEndpoints } from './client.ts';
 import { expandHome } from './home-path.ts';
 import type { ClientTls } from './secure-socket.ts';
 import { type Terminal, UsageError } from './terminal.ts';
+import { type TokenSource, tokenSource } from './token-source.ts';
 
 /** Flags of every command that talks to a cluster. */
 export interface TargetFlags {
@@ -26,7 +29,9 @@ export interface ConnectionSettings {
   /** `undefined`: plain text. */
   readonly tls: ClientTls | undefined;
   /** Sent with every call. */
-  readonly token: string | undefined;
+  readonly token: TokenSource | undefined;
+  /** Finds a cluster in the clusters file that has TLS settings for this endpoint. */
+  readonly secureClusterAt: (endpoint: string) => Promise<string | undefined>;
 }
 
 /** One cluster of the file. Paths in it begin at the folder of the file. */
@@ -73,7 +78,24 @@ export async function connectionSettings(
   const cluster = named !== undefined || saysNothing ? await namedCluster(named, environment) : undefined;
   const endpoints = parseEndpoints(flags.endpoint, endpoint ?? cluster?.endpoints?.join(','));
   const tls = readTls({ ...cluster, ...withoutUndefined(files) });
-  return { endpoints, tls, token: readToken(token ?? cluster?.token) };
+  const chosenToken = token ?? cluster?.token;
+  return {
+    endpoints,
+    tls,
+    token: chosenToken === undefined ? undefined : tokenSource(chosenToken),
+    secureClusterAt: (at) => secureClusterAt(at, environment),
+  };
+}
+
+async function secureClusterAt(
+  endpoint: string,
+  environment: Terminal['environment'],
+): Promise<string | undefined> {
+  // The result only adds advice to another error, which a missing or invalid file must not hide.
+  const file = await readClusters(clustersPath(environment)).catch(() => undefined);
+  return Object.entries(file?.clusters ?? {}).find(
+    ([, { endpoints, ca, cert }]) => endpoints?.includes(endpoint) && (ca ?? cert) !== undefined,
+  )?.[0];
 }
 
 /** The cluster of this name, or the default one. */
@@ -83,8 +105,12 @@ async function namedCluster(
 ): Promise<NamedCluster | undefined> {
   const path = clustersPath(environment);
   if (!existsSync(path)) {
-    if (name === undefined) return undefined;
-    throw new UsageError(`there is no cluster "${name}", because there is no file ${path}`);
+    if (name !== undefined)
+      throw new UsageError(`there is no cluster "${name}", because there is no file ${path}`);
+    if (!environment['KINDRED_CLUSTERS']) return undefined;
+    throw new UsageError(
+      `KINDRED_CLUSTERS names ${path}, which does not exist; correct or unset the variable`,
+    );
   }
   const { clusters, default: usual } = await readClusters(path);
   const chosen = name ?? usual;
@@ -114,7 +140,11 @@ function clustersPath(environment: Terminal['environment']): string {
 
 async function readClusters(path: string): Promise<ClustersFile> {
   // Loaded only for this, because most commands have no such file.
-  const [{ parse }, z] = await Promise.all([import('yaml'), import('zod')]);
+  const [{ parse }, z, { invisibleCause }] = await Promise.all([
+    import('yaml'),
+    import('zod'),
+    import('../config/config-file.ts'),
+  ]);
   const text = z.string().min(1);
   const form = z.strictObject({
     default: text.optional(),
@@ -129,18 +159,23 @@ async function readClusters(path: string): Promise<ClustersFile> {
       }),
     ),
   });
+  let yaml = '';
   let content: unknown;
   try {
-    content = parse(readFileSync(path, 'utf8'));
+    yaml = readTextFile(path);
+    content = parse(yaml);
   } catch (cause) {
-    throw new UsageError(`${path} cannot be read: ${(cause as Error).message}`, { cause });
+    throw new UsageError(
+      invisibleCause(path, yaml) ?? `${path} cannot be read: ${(cause as Error).message}`,
+      { cause },
+    );
   }
   const checked = form.safeParse(content);
   if (checked.success) return checked.data as ClustersFile;
   const problems = checked.error.issues.map(
     ({ path: at, message }) => `${at.join('.') || 'the file'}: ${message}`,
   );
-  throw new UsageError(`${path}: ${problems.join('; ')}`);
+  throw new UsageError(invisibleCause(path, yaml) ?? `${path}: ${problems.join('; ')}`);
 }
 
 function readTls({ ca, cert, key }: NamedCluster): ClientTls | undefined {
@@ -148,35 +183,35 @@ function readTls({ ca, cert, key }: NamedCluster): ClientTls | undefined {
   if ((cert === undefined) !== (key === undefined)) {
     throw new UsageError('--cert and --key go together: the certificate of this client, and its private key');
   }
-  const authorities = ca === undefined || ca === systemAuthorities ? undefined : readPem(ca, '--ca');
-  const own = cert === undefined ? undefined : readPem(cert, '--cert');
-  return { ca: authorities, cert: own, key: key === undefined ? undefined : readFile(key, '--key') };
+  const authorities =
+    ca === undefined || ca === systemAuthorities ? undefined : readCertificates(ca, '--ca').text;
+  if (cert === undefined || key === undefined) return { ca: authorities, cert: undefined, key: undefined };
+  const own = readCertificates(cert, '--cert');
+  return forFlag('--key', () => {
+    const text = readPem(key);
+    checkPrivateKey(own.first, text, { certificate: cert, key });
+    return { ca: authorities, cert: own.text, key: text };
+  });
 }
 
-/** `@path`: the token is in that file, because other users of the machine see the arguments of a command. */
-function readToken(said: string | undefined): string | undefined {
-  if (said === undefined) return undefined;
-  const token = said.startsWith('@') ? readFile(said.slice(1), '--token').trim() : said;
-  // Other characters cannot be part of an HTTP header.
-  if (/^[!-~]+$/.test(token)) return token;
-  throw new UsageError(
-    '--token must be a token of "kindred token create", or @ and the path of a file with one',
-  );
+function readCertificates(
+  path: string,
+  flag: string,
+): { readonly text: string; readonly first: X509Certificate } {
+  return forFlag(flag, () => {
+    const text = readPem(path);
+    return { text, first: firstCertificateIn(text, path) };
+  });
 }
 
-function readPem(path: string, flag: string): string {
-  const text = readFile(path, flag);
+function readPem(path: string): string {
+  return normalizePem(readTextFile(expandHome(path)));
+}
+
+/** Reports any error of `read` as a usage error of the flag. */
+function forFlag<Result>(flag: string, read: () => Result): Result {
   try {
-    new X509Certificate(text);
-  } catch (cause) {
-    throw new UsageError(`${flag}: ${path} holds no certificate in PEM form`, { cause });
-  }
-  return text;
-}
-
-function readFile(path: string, flag: string): string {
-  try {
-    return readFileSync(expandHome(path), 'utf8');
+    return read();
   } catch (cause) {
     throw new UsageError(`${flag}: ${(cause as Error).message}`, { cause });
   }

@@ -26,6 +26,8 @@ export class CallFailure extends Error {
   readonly detail: ErrorDetail | undefined;
   /** The environment variable whose HTTP proxy carried the call. Undefined when a node answered, or there was no proxy. */
   readonly proxyVariable: string | undefined;
+  /** The node rejected the token, but the token file has been rotated since the call began. */
+  hasNewToken = false;
 
   constructor(
     fields: {
@@ -54,9 +56,9 @@ export class CallFailure extends Error {
     return new CallFailure({ ...this, message: this.message, outcome: 'unknown' }, { cause: this });
   }
 
-  /** Whether another node may do better: no server answered, or this one is going away. */
+  /** Whether another attempt may do better: no server answered, this one is going away, or there is a new token to send. */
   get isOfThisEndpoint(): boolean {
-    return this.reason === 'CONNECTION' || this.reason === 'NODE_DRAINING';
+    return this.reason === 'CONNECTION' || this.reason === 'NODE_DRAINING' || this.hasNewToken;
   }
 
   /** Whether no connection will come about before somebody changes a certificate, a clock or the settings. */

@@ -40,7 +40,10 @@ async function connectionTo(
 }
 
 function connection(endpoint: string, timeoutMs = 5_000, token?: string): NodeConnection {
-  const opened = new NodeConnection(endpoint, { timeoutMs, token });
+  const opened = new NodeConnection(endpoint, {
+    timeoutMs,
+    token: token === undefined ? token : () => token,
+  });
   cleanups.push(() => opened.close());
   return opened;
 }

@@ -10,6 +10,7 @@ import { receiveMessages, type StreamEnds } from './answer-stream.ts';
 import { type HttpProxy, proxyOf } from './proxy.ts';
 import type { ClientTls } from './secure-socket.ts';
 import { secureFailureText, secureSocket } from './secure-socket.ts';
+import type { TokenSource } from './token-source.ts';
 import { type CallEnd, framed, receiveAnswer } from './unary-answer.ts';
 
 /** A call that ended without an answer. */
@@ -45,7 +46,7 @@ export class NodeConnection {
   readonly #endpoint: string;
   readonly #timeoutMs: number;
   readonly #tls: ClientTls | undefined;
-  readonly #token: string | undefined;
+  readonly #token: TokenSource | undefined;
   #session: Promise<ClientHttp2Session> | undefined;
   #socket: Socket | undefined;
   #proxy: HttpProxy | undefined;
@@ -60,7 +61,7 @@ export class NodeConnection {
     }: {
       readonly timeoutMs: number;
       readonly tls?: ClientTls | undefined;
-      readonly token?: string | undefined;
+      readonly token?: TokenSource | undefined;
     },
   ) {
     this.#endpoint = endpoint;
@@ -105,7 +106,7 @@ export class NodeConnection {
         te: 'trailers',
         'user-agent': 'kindred-cli',
         ...headers,
-        ...(this.#token !== undefined && { authorization: `Bearer ${this.#token}` }),
+        ...(this.#token !== undefined && { authorization: `Bearer ${this.#token()}` }),
       });
     } catch {
       // The server has just ended the connection, as a draining node does.
@@ -129,7 +130,7 @@ export class NodeConnection {
     };
     try {
       this.#proxy = await proxyOf(this.#endpoint);
-      checkToken({ tls: this.#tls, token: this.#token }, this.#endpoint, this.#proxy);
+      checkToken({ tls: this.#tls, token: this.#token?.() }, this.#endpoint, this.#proxy);
       const socket = (await this.#proxy?.connect()) ?? directSocket(this.#endpoint);
       this.#socket = socket;
       const tls = this.#tls;

@@ -216,14 +216,14 @@ export function conditionOf(flags: ConditionFlags): { condition?: Condition } {
 
 /** A client for the endpoints that the flags name. */
 export async function openClient(flags: ConnectionFlags, terminal: Terminal): Promise<ClusterClient> {
-  const { endpoints, tls, token } = await connectionSettings(flags, terminal.environment);
+  const { endpoints, ...settings } = await connectionSettings(flags, terminal.environment);
   const timeoutMs = parseDurationMs(flags.timeout, '--timeout');
   if (timeoutMs > TIMEOUT_MS_MAX) {
     throw new UsageError(
       `--timeout is "${flags.timeout}", but must be at most 1h; a node gives up earlier, after its timeouts.request_ms_max`,
     );
   }
-  return new ClusterClient(endpoints, { timeoutMs, tls, token });
+  return new ClusterClient(endpoints, { timeoutMs, ...settings });
 }
 
 /** How the flags say that bytes are written. */

@@ -1,7 +1,7 @@
 /** TLS towards a node, and what went wrong with it, for people. */
 
 import { isIP, type Socket } from 'node:net';
-import { connect, type TLSSocket } from 'node:tls';
+import { connect, getCACertificates, type TLSSocket } from 'node:tls';
 import { certificateProblem } from '../core/tls/certificate-problem.ts';
 import { tlsFailureText } from '../tls/tls-failure.ts';
 
@@ -23,7 +23,10 @@ export function secureSocket(socket: Socket, endpoint: string, tls: ClientTls): 
     servername: isIP(host) === 0 ? host : '',
     ALPNProtocols: ['h2'],
     minVersion: 'TLSv1.2',
-    ca: tls.ca,
+    // By default, Node trusts only its bundled list and NODE_EXTRA_CA_CERTS, and ignores the trust store of the machine.
+    ca: tls.ca ?? [...getCACertificates('default'), ...getCACertificates('system')],
+    // The file may contain only the issuing CA, without its root.
+    allowPartialTrustChain: tls.ca !== undefined,
     cert: tls.cert,
     key: tls.key,
   });

@@ -103,7 +103,7 @@ function errorText({ code, message }: YAMLParseError): string {
 }
 
 /** Finds the first invisible character that YAML does not treat as a space. The parser only names what it leads to. */
-function invisibleCause(name: string, text: string): string | undefined {
+export function invisibleCause(name: string, text: string): string | undefined {
   for (const [index, line] of text.split('\n').entries()) {
     const at = `${name}:${index + 1}`;
     if (/^ *\t+ *[^\s#]/.test(line)) return `${at}: is indented with a tab: YAML takes spaces only`;

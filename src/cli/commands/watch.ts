@@ -27,7 +27,6 @@ const silentMsMax = 30_000;
 /** The watch fails when no node has told anything for so long. */
 const unreachableMsMax = 60_000;
 const retryMs = 500;
-const previewLength = 200;
 
 /** Adds the command to `program`. */
 export function addWatchCommand(program: Command, context: CommandContext): void {
@@ -128,7 +127,7 @@ class Watch {
     if (this.#flags.json === true) this.#terminal.out(`${JSON.stringify(messageJson(message))}\n`);
     else {
       if (message.gap) this.#terminal.err(gapText(this.#flags.includeCurrent === true));
-      const length = Math.min(previewLength, lineColumns(this.#terminal));
+      const length = lineColumns(this.#terminal);
       for (const { key, state } of changes)
         this.#terminal.out(`${this.#nameOf(key)}: ${stateLine(state, length)}\n`);
     }
