@@ -1,10 +1,11 @@
 /** Which commands there are. */
 
 import { Command } from 'commander';
+import { ALIAS_HELP } from './aliases.ts';
+import type { DevContext } from './commands/dev.ts';
 import { EXIT_CODE_HELP } from './exit-code.ts';
-import type { CommandContext } from './run-command.ts';
 
-type AddCommands = (program: Command, context: CommandContext) => void;
+type AddCommands = (program: Command, context: DevContext) => void;
 
 const scans = async (): Promise<AddCommands> => (await import('./commands/scan.ts')).addScanCommands;
 const replicas = async (): Promise<AddCommands> =>
@@ -50,11 +51,7 @@ const commands = {
 type CommandName = keyof typeof commands;
 
 /** The program with the command of this name, or with all commands if there is none of this name. */
-export async function buildProgram(
-  context: CommandContext,
-  version: string,
-  name?: string,
-): Promise<Command> {
+export async function buildProgram(context: DevContext, version: string, name?: string): Promise<Command> {
   const { terminal } = context;
   const program = new Command('kindred')
     .description(
@@ -63,15 +60,19 @@ export async function buildProgram(
     )
     .version(version, '-V, --version')
     .showHelpAfterError('(--help tells more)')
+    .addHelpText('after', ALIAS_HELP)
     .addHelpText('after', EXIT_CODE_HELP)
     .configureOutput({ writeOut: (text) => terminal.out(text), writeErr: (text) => terminal.err(text) })
     .exitOverride();
   const loaders =
-    name !== undefined && name in commands ? [commands[name as CommandName]] : Object.values(commands);
+    name !== undefined && Object.hasOwn(commands, name)
+      ? [commands[name as CommandName]]
+      : Object.values(commands);
   for (const load of new Set(loaders)) (await load())(program, context);
   for (const command of program.commands) {
     command.configureOutput({
-      outputError: (text, write) => write(shortened(text) + dashAdvice(command, text)),
+      outputError: (text, write) =>
+        write(shortened(text) + dashAdvice(command, text) + patternAdvice(command, text)),
     });
   }
   return program;
@@ -80,6 +81,14 @@ export async function buildProgram(
 /** A value that was taken for an option may be a whole certificate. */
 function shortened(error: string): string {
   return error.replace(/'([^']{60})[^']+'/, "'$1...'");
+}
+
+/** `keys cart-*` and `ls carts/` are habits from other stores. */
+function patternAdvice(command: Command, error: string): string {
+  if (!error.startsWith('error: too many arguments')) return '';
+  if (command.name() === 'scan' || command.name() === 'count')
+    return `To select keys by their beginning, use: kindred ${command.name()} --prefix PREFIX\n`;
+  return command.name() === 'put' ? 'Put quotes around a KEY or VALUE that contains spaces.\n' : '';
 }
 
 /** What to do when a KEY or VALUE was taken for an option because it begins with a dash. */

@@ -5,7 +5,10 @@ import { buildProgram } from './commands.ts';
 import { processTerminal } from './terminal.ts';
 
 const page = readFileSync(new URL('../../docs/operating/command-line.md', import.meta.url), 'utf8');
-const program = await buildProgram({ terminal: processTerminal(), exit: () => {} }, '0');
+const program = await buildProgram(
+  { terminal: processTerminal(), exit: () => {}, runCommandLine: async () => 0 },
+  '0',
+);
 /** All that people see: the command that completion scripts call is none of it. */
 const commands = program
   .createHelp()

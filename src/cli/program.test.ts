@@ -31,6 +31,10 @@ const wrongUsage: [string[], RegExp][] = [
   [['get', 'k', '--timeout', '30d'], /at most 1h/],
   [['put', 'k', 'v', '--timeout', '400d'], /at most 1h/],
   [['bench', '--duration', '30d'], /--duration is above 1h/],
+  [['status', '--watch', '30d'], /at most 24d/],
+  [['keys', 'cart-*'], /kindred scan --prefix PREFIX/],
+  [['set', 'k', 'two', 'words'], /Put quotes around/],
+  [['constructor'], /unknown command/],
   [['put', 'k'], /VALUE is missing: give it, or --file PATH, or - for standard input/],
 ];
 
@@ -48,6 +52,17 @@ test('a command line that does not parse is told as JSON too where that was aske
     error: { message: "unknown option '--nonsense'", code: 'USAGE', outcome: 'not-applied' },
   });
   expect((await run(['get', '--nonsense', '--', '--json'])).out).toBe('');
+});
+
+test('aliases run the commands that they stand for', async () => {
+  node.answers.scan = () => [{ done: true }];
+  for (const args of [['set', 'k', 'v'], ['del', 'k'], ['ls'], ['keys']])
+    expect((await run(args)).code).toBe(0);
+  expect([node.asked.puts, node.asked.deletes, node.asked.scans].map(({ length }) => length)).toEqual([
+    1, 1, 2,
+  ]);
+  expect((await run(['bucket', 'list'])).out).toContain('carts');
+  expect((await run(['version'])).out).toBe('1.2.3\n');
 });
 
 test('version, help and completion', async () => {

@@ -1,5 +1,6 @@
 /** The command line of Kindred: how a run ends. */
 
+import { expandAlias } from './aliases.ts';
 import { damagedArgument } from './argument-text.ts';
 import { CLIENT_EXIT } from './exit-code.ts';
 import { escapingTerminal, type Terminal } from './terminal.ts';
@@ -13,10 +14,11 @@ export interface ProgramOptions {
 
 /** Runs `kindred` with these arguments (without the program's own name). Returns the exit code; prints only to `streams`. */
 export async function runKindred(
-  args: readonly string[],
+  typed: readonly string[],
   streams: Terminal,
   { version, commandLine = () => undefined }: ProgramOptions,
 ): Promise<number> {
+  const args = expandAlias(typed);
   const terminal = escapingTerminal(streams);
   const damaged = damagedArgument(args, commandLine);
   if (damaged !== undefined) {
@@ -28,7 +30,7 @@ export async function runKindred(
     return CLIENT_EXIT.usage;
   }
   let exitCode: number = CLIENT_EXIT.ok;
-  if (args[0] === '--version' || args[0] === '-V') {
+  if (args[0] === '--version' || args[0] === '-V' || args[0] === 'version') {
     terminal.out(`${version}\n`);
     return CLIENT_EXIT.ok;
   }
@@ -40,6 +42,7 @@ export async function runKindred(
   const program = await buildProgram(
     {
       terminal,
+      runCommandLine: (words, other) => runKindred(words, other, { version }),
       exit: (code) => {
         if (exitCode === CLIENT_EXIT.ok) exitCode = code;
       },

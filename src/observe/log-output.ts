@@ -65,6 +65,12 @@ export class LogOutput {
     return this.#attempt(line) !== 'lost';
   }
 
+  /** Resolves when no text is waiting for a slow reader. For output that must not be dropped. */
+  async drained(): Promise<void> {
+    while (this.#retry !== undefined && this.#outcome !== 'failed')
+      await new Promise<void>((resolve) => this.#dependencies.timers.after(retryMs, resolve));
+  }
+
   /**
    * Gives the reader a last chance to take the lines that wait. Blocks the thread for a second at most, so this is only for the end
    * of the process. The flushSync of sonic-boom would try for ever when the disk is full or the reader is gone.

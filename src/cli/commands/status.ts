@@ -75,7 +75,10 @@ function parseInterval(text: string): number {
       `--watch is "${text}", but must be longer than nothing: 500ms, 2s. Without a time it is every 2s`,
     );
   }
-  return parseDurationMs(text, '--watch');
+  const intervalMs = parseDurationMs(text, '--watch');
+  // Node's timers overflow after 24.8 days.
+  if (intervalMs > 24 * 86_400_000) throw new UsageError(`--watch is "${text}", but must be at most 24d`);
+  return intervalMs;
 }
 
 /** Asks for the status. On a terminal it shows which nodes have not answered yet. */

@@ -6,7 +6,7 @@ import { join, resolve } from 'node:path';
 import { makeDirectory } from '../../storage/make-directory.ts';
 import { expandHome } from '../home-path.ts';
 import { UsageError } from '../terminal.ts';
-import { numberOf } from './port-plan.ts';
+import { isDevNode, NODES_MAX, numberOf } from './port-plan.ts';
 
 const folderDefault = './.kindred/dev';
 
@@ -14,8 +14,8 @@ const folderDefault = './.kindred/dev';
 interface Made {
   readonly nodes: number;
   readonly engine: string;
-  /** The nodes that the cluster has, once that is no longer n1 to the number above. */
-  readonly members?: readonly string[];
+  /** Whether the cluster uses TLS. Undefined keeps the setting of the previous start. */
+  readonly secure?: boolean | undefined;
 }
 
 /** The data folder cannot be used: the disk's business, not the command line's. */
@@ -41,10 +41,13 @@ export class DataFolder {
         if (found.nodes !== made.nodes || found.engine !== made.engine) {
           throw new UsageError(
             `${path} holds a cluster of ${found.nodes} nodes with engine ${found.engine}, but --nodes is ${made.nodes} and --engine ${made.engine}: ` +
-              `use the same again, or --data with another folder, or --ephemeral, or delete ${path}`,
+              `use --nodes ${found.nodes} --engine ${found.engine} (the values at creation, even if the members changed later), or --data with another folder, or --ephemeral, or delete ${path}`,
           );
         }
-        return new DataFolder(path, { ...made, ...found });
+        const updated = { ...found, ...made, secure: made.secure ?? found.secure };
+        const folder = new DataFolder(path, updated);
+        if (updated.secure !== found.secure) folder.#write(updated);
+        return folder;
       }
       makeDirectory(path);
       const folder = new DataFolder(path, made);
@@ -79,20 +82,22 @@ export class DataFolder {
     }
   }
 
-  /** The nodes to start, by id. */
-  get members(): readonly string[] {
-    return this.#made.members ?? Array.from({ length: this.#made.nodes }, (_, index) => `n${index + 1}`);
+  get isSecure(): boolean {
+    return this.#made.secure === true;
   }
 
-  /** An id that no node has or ever had, because the cluster refuses the data of a node that has left. */
-  freeId(members: readonly string[]): string {
-    const folders = readdirSync(this.path).filter((name) => /^n\d+$/.test(name));
-    return `n${Math.max(...[...members, ...this.members, ...folders].map(numberOf)) + 1}`;
+  /** The ids of all nodes that have a directory here, including former members. */
+  get nodeIds(): readonly string[] {
+    return readdirSync(this.path).filter(isDevNode);
   }
 
-  /** The nodes that the next `kindred dev` starts. */
-  saveMembers(members: readonly string[]): void {
-    this.#write({ ...this.#made, members });
+  /** Creates the directory of a new node, and returns its id. Ids are never reused, because the cluster rejects removed nodes. */
+  createNode(taken: readonly string[]): string {
+    const id = `n${Math.max(this.#made.nodes, ...[...taken.filter(isDevNode), ...this.nodeIds].map(numberOf)) + 1}`;
+    if (!isDevNode(id))
+      throw new UsageError(`this cluster has used all ${NODES_MAX} node ids that have ports`);
+    makeDirectory(join(this.path, id));
+    return id;
   }
 
   #write(made: Made): void {

@@ -1,16 +1,15 @@
 /** The certificates of `kindred dev --secure`. They lie in the folder of the cluster, and are made anew at each start. */
 
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { authorityName, initAuthority, issueInto, pairPaths } from '../certificate-folder.ts';
-import type { ClientTls } from '../secure-socket.ts';
 import { shellWord } from '../suggested-command.ts';
 
 /** `cluster.id` of every development cluster. */
 export const devClusterId = 'dev';
 /** The client whose certificate the printed commands show. */
-const clientName = 'you';
+export const clientName = 'you';
 const authorityDays = 3650;
 const days = 365;
 
@@ -21,19 +20,17 @@ export class DevCertificates {
     this.#folder = folder;
   }
 
-  /** Makes certificates for these nodes and for a client. */
-  static async make(dataFolder: string, nodes: readonly string[]): Promise<DevCertificates> {
+  /** Makes certificates for the authority and for a client. */
+  static async make(dataFolder: string): Promise<DevCertificates> {
     const folder = join(dataFolder, 'certs');
     if (!existsSync(pairPaths(folder, authorityName).certificate)) {
       await initAuthority(folder, devClusterId, { days: authorityDays, force: true });
     }
-    const certificates = new DevCertificates(folder);
-    for (const id of nodes) await certificates.issue(id);
     await issueInto(folder, { kind: 'client', name: clientName }, [], { days, force: true });
-    return certificates;
+    return new DevCertificates(folder);
   }
 
-  /** Makes the certificate of one more node. */
+  /** Makes the certificate of a node. */
   async issue(id: string): Promise<void> {
     await issueInto(this.#folder, { kind: 'node', name: id }, [], { days, force: true });
   }
@@ -49,13 +46,10 @@ export class DevCertificates {
     ];
   }
 
-  get client(): ClientTls {
+  /** The environment variables that make a command use the client certificate. */
+  get clientEnvironment(): Readonly<Record<string, string>> {
     const { certificate, key } = pairPaths(this.#folder, clientName);
-    return {
-      ca: readFileSync(this.#authority, 'utf8'),
-      cert: readFileSync(certificate, 'utf8'),
-      key: readFileSync(key, 'utf8'),
-    };
+    return { KINDRED_CA: this.#authority, KINDRED_CERT: certificate, KINDRED_KEY: key };
   }
 
   /** Writes a file with which commands find the cluster, and returns the line that makes them read it. */

@@ -1,28 +1,22 @@
 /** `add`, `remove n3` and `replace n2`, typed while `kindred dev` runs: what an operator does with `kindred cluster`, step by step. */
 
 import { ClusterServiceDefinition, MemberState, PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
-import { ClusterClient } from '../client.ts';
 import { endText, planText, progressText } from '../cluster-text.ts';
 import { askClusterStatus, watchChange } from '../watch-change.ts';
 import type { DataFolder } from './data-folder.ts';
-import type { DevCertificates } from './dev-certificates.ts';
-import type { DevCluster, DevNode } from './dev-cluster.ts';
-import { NODES_MAX, type NodePorts, numberOf } from './port-plan.ts';
+import type { DevCluster } from './dev-cluster.ts';
+import type { PromptClient } from './prompt-client.ts';
 
 export interface MemberChangeParts {
   readonly cluster: DevCluster;
   readonly folder: DataFolder;
-  /** `undefined`: the cluster speaks plain text. */
-  readonly certificates: DevCertificates | undefined;
-  readonly host: string;
-  /** How to run a node that the cluster does not have yet. */
-  readonly nodeOf: (id: string) => DevNode;
-  readonly portsOf: (id: string) => NodePorts;
+  readonly client: PromptClient;
+  /** Registers a node with `cluster` and starts it. */
+  readonly startNode: (id: string) => Promise<void>;
   readonly say: (text: string) => void;
   readonly giveUp: AbortSignal;
 }
 
-const callMs = 5_000;
 const lookMs = 200;
 /** Between two lines about the progress of one step. */
 const tellMs = 1_000;
@@ -62,19 +56,17 @@ export class MemberChanges {
 
   /** Starts a node that waits to be added. `undefined`: it has ended, and its log says why. */
   async #startNode(): Promise<string | undefined> {
-    const { cluster, folder, say, giveUp } = this.#parts;
-    const id = folder.freeId(cluster.ids);
-    if (numberOf(id) > NODES_MAX)
-      throw new Error(`there were ${NODES_MAX} nodes already: no more have ports`);
-    await this.#parts.certificates?.issue(id);
-    cluster.add(this.#parts.nodeOf(id));
-    cluster.start(id);
+    const { cluster, folder, client, say, giveUp } = this.#parts;
+    // Nodes that were started by hand have ids, too. The call also fails early if the prompt lacks permission.
+    const known = await client.withClient(askClusterStatus);
+    const id = folder.createNode(known.members.map((member) => member.id));
+    await this.#parts.startNode(id);
     while (!giveUp.aborted) {
       if (cluster.state(id) === 'stopped') {
         cluster.remove(id);
         return undefined;
       }
-      const { members } = await this.#withClient(askClusterStatus);
+      const { members } = await client.withClient(askClusterStatus);
       const isWaiting = members.some((member) => {
         return member.id === id && member.state === MemberState.MEMBER_STATE_WAITING;
       });
@@ -89,8 +81,8 @@ export class MemberChanges {
 
   /** Plans a change, applies the plan, shows how far it is, and stops the nodes that have left. */
   async #change(wanted: Partial<PlanChangeRequest>): Promise<void> {
-    const { cluster, folder, say, giveUp } = this.#parts;
-    await this.#withClient(async (client) => {
+    const { cluster, say, giveUp } = this.#parts;
+    await this.#parts.client.withClient(async (client) => {
       const request = PlanChangeRequest.fromPartial(wanted);
       const { plan } = await client.read((node) =>
         node.call(ClusterServiceDefinition, 'planChange', request),
@@ -113,32 +105,15 @@ export class MemberChanges {
         if (status.members.some((member) => member.id === id)) continue;
         await cluster.stop(id, stopMs);
         cluster.remove(id);
-        say(`${id} is no member any more, and was stopped`);
+        say(`${id} was removed from the cluster and stopped`);
       }
       const started = members.filter(({ id }) => cluster.state(id) === 'starting');
       await Promise.all(started.map(({ id }) => cluster.waitUntilReady(id, giveUp)));
-      folder.saveMembers(members.map(({ id }) => id));
       say(
         members
           .map(({ id, ownedFraction }) => `${id} holds ${(ownedFraction * 100).toFixed(0)} % of the keys`)
           .join(', '),
       );
     });
-  }
-
-  /** A client of the nodes that serve. */
-  async #withClient<Result>(use: (client: ClusterClient) => Promise<Result>): Promise<Result> {
-    const { cluster, host, portsOf } = this.#parts;
-    const serving = cluster.ids.filter((id) => cluster.state(id) === 'ready');
-    if (serving.length === 0) throw new Error('no node serves: start one');
-    const client = new ClusterClient(
-      serving.map((id) => `${host}:${portsOf(id).client}`),
-      { timeoutMs: callMs, tls: this.#parts.certificates?.client },
-    );
-    try {
-      return await use(client);
-    } finally {
-      client.close();
-    }
   }
 }

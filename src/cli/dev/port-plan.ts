@@ -26,6 +26,11 @@ export function portsOf(id: string, base: number): NodePorts {
   return { id, client: base + index, peer: base + STEP + index, http: base + 2 * STEP + index };
 }
 
+/** Whether the id has the form that `kindred dev` derives ports from: `n1` to `n50`. */
+export function isDevNode(id: string): boolean {
+  return /^n[1-9]\d*$/.test(id) && numberOf(id) <= NODES_MAX;
+}
+
 /** 4 for `n4`. */
 export function numberOf(id: string): number {
   return Number(id.slice(1));

@@ -1,0 +1,26 @@
+/** Command names that people know from other stores, and what they mean in Kindred. */
+
+const aliases: ReadonlyMap<string, string> = new Map([
+  ['set', 'put'],
+  ['del', 'delete'],
+  ['rm', 'delete'],
+  ['ls', 'scan'],
+  ['keys', 'scan'],
+  ['list', 'scan'],
+  ['bucket list', 'buckets'],
+  ['bucket ls', 'buckets'],
+]);
+
+/** The line about aliases in `--help`. */
+export const ALIAS_HELP: string = `\nAliases:\n${[...Map.groupBy(aliases, ([, command]) => command)]
+  .map(([command, pairs]) => `  ${command}: ${pairs.map(([alias]) => alias).join(', ')}`)
+  .join('\n')}`;
+
+/** The arguments with a leading alias replaced by its command. */
+export function expandAlias(args: readonly string[]): readonly string[] {
+  for (const length of [1, 2]) {
+    const command = aliases.get(args.slice(0, length).join(' '));
+    if (command !== undefined) return [command, ...args.slice(length)];
+  }
+  return args;
+}

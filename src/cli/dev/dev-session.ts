@@ -1,0 +1,389 @@
+/** One run of `kindred dev`: starts the nodes, merges their logs, and serves the prompt. */
+
+import { existsSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { inspect } from 'node:util';
+import type { Config } from '../../config/config.ts';
+import { escapeControls } from '../../core/control-characters.ts';
+import { systemEnv } from '../../env/system-env.ts';
+import type { LogOutput } from '../../observe/log-output.ts';
+import { expandAlias } from '../aliases.ts';
+import { type Colors, colorsOf } from '../colors.ts';
+import { SERVER_EXIT } from '../exit-code.ts';
+import { mainPath } from '../main-path.ts';
+import { serverArguments } from '../server-settings.ts';
+import { openServingOutput } from '../serving-output.ts';
+import { onStopSignal } from '../stop-signals.ts';
+import { plainTable } from '../table.ts';
+import { type Terminal, UsageError } from '../terminal.ts';
+import { surviveBrokenConnections } from '../uncaught-errors.ts';
+import type { DataFolder } from './data-folder.ts';
+import { DevCertificates } from './dev-certificates.ts';
+import { DevCluster, type DevNode } from './dev-cluster.ts';
+import { MemberChanges } from './member-changes.ts';
+import { type LineFormatter, lineFormatter } from './merged-log.ts';
+import { type DevFlags, HOST, serverFlagsOf } from './node-flags.ts';
+import { busyPorts, isDevNode, type NodePorts, numberOf, planPorts, portsOf } from './port-plan.ts';
+import { PromptClient, type RunCommandLine } from './prompt-client.ts';
+import { CLIENT_COMMANDS, promptWords } from './prompt-line.ts';
+import { planStart, readStoredNode, type StartPlan, type StoredNode } from './stored-members.ts';
+
+/** How long a stopping node gets before it is killed. */
+const STOP_MS = 10_000;
+
+/** Runs the cluster in `folder` until it is stopped, and returns the exit code. */
+export async function runSession(parts: Omit<SessionParts, 'plan' | 'certificates'>): Promise<number> {
+  const { flags, folder, config } = parts;
+  const founders = planPorts(flags.nodes, flags.portBase).map(({ id }) => id);
+  const directories = new Map<string, StoredNode | undefined>();
+  for (const id of folder.nodeIds) directories.set(id, await readStoredNode(folder.path, id, config));
+  const certificates = folder.isSecure ? await DevCertificates.make(folder.path) : undefined;
+  return await new DevSession({ ...parts, certificates, plan: planStart(founders, directories) }).run();
+}
+
+/** The exit code when nodes have ended though nobody asked them to here. A node that somebody else stopped ended with 0. */
+function codeOfUnasked(exitCode: number | undefined): number {
+  return exitCode === undefined || exitCode === SERVER_EXIT.ok ? SERVER_EXIT.failed : exitCode;
+}
+
+function openOutput(stream: NodeJS.WriteStream & { readonly fd: number }): LogOutput {
+  const output = openServingOutput(stream, {
+    timers: systemEnv().timers,
+    onRecovered: (linesLost) =>
+      output.write(`${linesLost} lines are missing here: they could not be written\n`),
+  });
+  return output;
+}
+
+interface SessionParts {
+  readonly flags: DevFlags;
+  readonly terminal: Terminal;
+  readonly runCommandLine: RunCommandLine;
+  readonly folder: DataFolder;
+  readonly certificates: DevCertificates | undefined;
+  readonly plan: StartPlan;
+  /** The settings that all nodes share. */
+  readonly config: Config;
+}
+
+/** One run of the cluster, from the first process to the last. */
+class DevSession {
+  private readonly flags: DevFlags;
+  private readonly terminal: Terminal;
+  /** The log of all nodes. */
+  private readonly log: LogOutput;
+  /** What the session itself says. With --json the log holds lines of nodes only. */
+  private readonly notes: LogOutput;
+  private readonly plan: StartPlan;
+  private readonly config: Config;
+  private readonly client: PromptClient;
+  private readonly folder: DataFolder;
+  private readonly certificates: DevCertificates | undefined;
+  private readonly colors: Colors;
+  private readonly cluster: DevCluster;
+  private readonly formatters = new Map<string, LineFormatter>();
+  private readonly memberChanges: MemberChanges;
+  private readonly ended: PromiseWithResolvers<number> = Promise.withResolvers();
+  private readonly givenUp = new AbortController();
+  /** Resolves when the nodes are ready for commands. */
+  private readonly ready: PromiseWithResolvers<void> = Promise.withResolvers();
+  private stopping = false;
+  private announced = false;
+
+  constructor({ flags, terminal, runCommandLine, folder, certificates, plan, config }: SessionParts) {
+    this.flags = flags;
+    this.terminal = terminal;
+    this.log = openOutput(process.stdout);
+    this.notes = flags.json === true ? openOutput(process.stderr) : this.log;
+    this.plan = plan;
+    this.config = config;
+    this.folder = folder;
+    this.certificates = certificates;
+    this.colors = colorsOf(terminal);
+    this.cluster = new DevCluster(
+      {
+        events: {
+          onLine: (id, line) => this.line(id, line),
+          onDeath: (id, how, exitCode) => this.died(id, how, exitCode),
+        },
+      },
+      { nodes: [...plan.start, ...plan.lost].map((id) => this.nodeOf(id, [])), mainPath, host: HOST },
+    );
+    this.client = new PromptClient({
+      terminal,
+      runCommandLine,
+      certificates,
+      endpoints: () => this.readyPorts.map(({ client }) => `${HOST}:${client}`),
+      write: (text) => this.notes.write(text),
+      drained: () => this.notes.drained(),
+    });
+    this.memberChanges = new MemberChanges({
+      cluster: this.cluster,
+      folder,
+      client: this.client,
+      startNode: (id) => this.startNode(id),
+      say: (text) => this.say(text),
+      giveUp: this.givenUp.signal,
+    });
+  }
+
+  async run(): Promise<number> {
+    const stopListening = onStopSignal(() => {
+      if (this.stopping) process.exit(SERVER_EXIT.killed);
+      this.stop(SERVER_EXIT.ok);
+    });
+    surviveBrokenConnections({
+      onBrokenConnection: ({ message }) => this.say(`a connection broke: ${message}`),
+      onDefect: (error) => this.say(`a defect ends this cluster: ${inspect(error)}`),
+    });
+    // Whatever ends this process: no node stays behind.
+    process.once('exit', () => {
+      this.cluster.killAllNow();
+      if (this.flags.ephemeral === true) this.removeFolder();
+    });
+    const commands = this.readCommands();
+    try {
+      await this.startMembers();
+      return await this.ended.promise;
+    } finally {
+      commands?.close();
+      stopListening();
+    }
+  }
+
+  /** Without waiting, for the last moment: nodes that were just killed may still write for an instant. */
+  private removeFolder(): void {
+    rmSync(this.folder.path, { recursive: true, force: true, maxRetries: 20, retryDelay: 50 });
+  }
+
+  private async startMembers(): Promise<void> {
+    const { start, lost, external } = this.plan;
+    const notes = [
+      ...lost.map(
+        (id) => `${id} was declared lost and stays stopped. If it is still a member, type: replace ${id}`,
+      ),
+      ...external.map(
+        (id) => `${id} is a member, but has no data in this folder. Start it with "kindred server" as before`,
+      ),
+    ];
+    const started: string[] = [];
+    for (const id of start) {
+      const [busy] = await busyPorts([portsOf(id, this.flags.portBase)], HOST);
+      if (busy === undefined) {
+        await this.startNode(id);
+        started.push(id);
+      } else {
+        // Most likely the user started this node by hand, and it is still running.
+        this.cluster.remove(id);
+        notes.push(
+          `${id} was not started, because port ${busy.port} is in use. When the port is free, type: start ${id}`,
+        );
+      }
+    }
+    await Promise.all(started.map((id) => this.cluster.waitUntilReady(id, this.givenUp.signal)));
+    if (this.stopping) return;
+    for (const note of notes) this.say(note);
+    if (this.readyPorts.length > 0) this.announce();
+    else this.stop(SERVER_EXIT.failed);
+  }
+
+  private async startNode(id: string): Promise<void> {
+    if (this.cluster.state(id) !== 'stopped') throw new UsageError(`${id} is already running`);
+    await this.certificates?.issue(id);
+    // With seeds, a founding node takes members and buckets from its stored map, and doesn't warn that they differ from its flags.
+    // The warning is useful only if the user has set them.
+    const hasOwnLayout = this.flags.set.some((setting) => /^(buckets|cluster|members)\b/.test(setting));
+    const joins =
+      numberOf(id) > this.flags.nodes ||
+      (!hasOwnLayout && (await readStoredNode(this.folder.path, id, this.config))?.map !== undefined);
+    if (this.stopping) return;
+    const others = this.cluster.ids.filter((other) => other !== id);
+    this.cluster.add(this.nodeOf(id, !joins ? [] : others.length > 0 ? others : [id]));
+    this.cluster.start(id);
+  }
+
+  private nodeOf(id: string, seeds: readonly string[]): DevNode {
+    const ports = portsOf(id, this.flags.portBase);
+    const flags = serverFlagsOf(this.flags, ports, this.folder.path, seeds, this.certificates);
+    return { ...ports, arguments: ['server', '--exit-with-parent', ...serverArguments(flags)] };
+  }
+
+  private get readyPorts(): readonly NodePorts[] {
+    const { cluster, flags } = this;
+    return cluster.ids.filter((id) => cluster.state(id) === 'ready').map((id) => portsOf(id, flags.portBase));
+  }
+
+  private line(id: string, line: string): void {
+    const text = this.flags.json === true ? line : this.formatterOf(id)(line);
+    this.log.write(`${text}\n`);
+  }
+
+  private formatterOf(id: string): LineFormatter {
+    let formatter = this.formatters.get(id);
+    if (formatter === undefined) {
+      const width = Math.max(...this.cluster.ids.map((one) => one.length));
+      formatter = lineFormatter(id, { index: numberOf(id) - 1, width, colors: this.colors });
+      this.formatters.set(id, formatter);
+    }
+    return formatter;
+  }
+
+  private say(text: string): void {
+    this.notes.write(`${text}\n`);
+  }
+
+  private died(id: string, how: string, exitCode: number | undefined): void {
+    const { colors } = this;
+    this.say(colors.red(`${id} has ended: ${how}; ${this.afterDeath(id, exitCode)}`));
+    if (this.cluster.ids.every((other) => this.cluster.state(other) === 'stopped')) {
+      this.say(colors.red(`all nodes have ended`));
+      if (!this.takesCommands || !this.announced) this.stop(codeOfUnasked(exitCode));
+    } else if (!this.announced && exitCode !== SERVER_EXIT.ok) {
+      // A node that can't start needs fixing. Exit code 0 is different: an interrupted removal has finished.
+      this.stop(codeOfUnasked(exitCode));
+    }
+  }
+
+  private afterDeath(id: string, exitCode: number | undefined): string {
+    // Nobody has stopped it.
+    if (exitCode === SERVER_EXIT.ok) return 'it was removed from the cluster, or stopped by a signal';
+    if (!this.takesCommands) return 'it is not started again by itself';
+    const again = `to start it again type: start ${id}`;
+    return exitCode === SERVER_EXIT.storage ? `do what its last line says, and then, ${again}` : again;
+  }
+
+  private stop(code: number): void {
+    if (this.stopping) return;
+    this.stopping = true;
+    this.givenUp.abort();
+    this.ready.resolve();
+    this.say(this.colors.dim('stopping all nodes ... (Ctrl-C again kills them)'));
+    this.cluster.stopAll(STOP_MS).then(() => this.ended.resolve(code), this.ended.reject);
+  }
+
+  private get takesCommands(): boolean {
+    return this.flags.commands === true || this.terminal.stdin.isTTY === true;
+  }
+
+  private announce(): void {
+    this.announced = true;
+    this.ready.resolve();
+    const { colors, readyPorts: ports } = this;
+    const first = `${HOST}:${ports[0]?.client}`;
+    const { certificates } = this;
+    const elsewhere = certificates !== undefined || ports[0]?.client === 7400 ? '' : ` -e ${first}`;
+    const table = plainTable(
+      ['node', 'clients (gRPC)', 'peers', 'HTTP', 'data'],
+      ports.map(({ id, client, peer, http }) => [
+        id,
+        `${HOST}:${client}`,
+        `${HOST}:${peer}`,
+        `${certificates === undefined ? 'http' : 'https'}://${HOST}:${http}/metrics`,
+        this.flags.engine === 'memory' ? 'in memory' : join(this.folder.path, id),
+      ]),
+    );
+    // "greeting" and "hello" in base64: bytes are base64 in the JSON of grpcurl.
+    const request = '{"key":{"key":"Z3JlZXRpbmc="},"value":{"data":"aGVsbG8="}}';
+    this.say(
+      [
+        '',
+        colors.bold(
+          `Kindred is ready: ${ports.length} ${ports.length === 1 ? 'node' : 'nodes'}${certificates === undefined ? '' : ', with TLS'}.`,
+        ),
+        table.trimEnd(),
+        '',
+        'Try, in another terminal:',
+        ...(certificates === undefined
+          ? []
+          : [`  ${certificates.exportLine(ports.map(({ client }) => `${HOST}:${client}`))}`]),
+        `  npx kindred put greeting hello${elsewhere} && npx kindred get greeting${elsewhere}`,
+        `  grpcurl ${certificates?.grpcurlFlags ?? '-plaintext'} -d '${request}' ${first} kindred.v1.KeyValueService/Put`,
+        `  npx kindred status${elsewhere}`,
+        ...(this.takesCommands ? ['', `Here: ${COMMAND_HELP}`, `      ${CLIENT_HELP}`] : []),
+        '',
+      ].join('\n'),
+    );
+  }
+
+  /** Commands typed while the log runs by. */
+  private readCommands(): { close(): void } | undefined {
+    if (!this.takesCommands) return undefined;
+    const lines = createInterface({ input: this.terminal.stdin });
+    // A terminal that is gone says no more commands.
+    this.terminal.stdin.on('error', () => lines.close());
+    // Lines run in order, so a script can write a key, kill a node and read the key.
+    let previous = Promise.resolve();
+    lines.on('line', (line) => {
+      previous = previous.then(() => this.command(line)).catch((error: Error) => this.failed(error));
+    });
+    return lines;
+  }
+
+  private failed(error: Error): void {
+    if (!this.stopping) this.say(escapeControls(this.client.errorText(error)));
+  }
+
+  /** Lets the prompt continue during a long operation, so that the user can kill nodes in the middle of it. */
+  private inBackground(operation: Promise<unknown>): void {
+    operation.catch((error: Error) => this.failed(error));
+  }
+
+  private async command(line: string): Promise<void> {
+    const words = expandAlias(promptWords(line));
+    const [verb, id] = words;
+    switch (verb) {
+      case '':
+      case undefined:
+        return;
+      case 'quit':
+      case 'exit':
+      case 'q':
+        this.stop(SERVER_EXIT.ok);
+        return;
+      case 'status':
+        this.say(
+          plainTable(
+            ['node', 'state', 'pid'],
+            this.cluster.ids.map((one) => [
+              one,
+              this.cluster.state(one),
+              String(this.cluster.processId(one) ?? '-'),
+            ]),
+          ).trimEnd(),
+        );
+        return;
+      default:
+    }
+    await this.ready.promise;
+    if (this.stopping) return;
+    if (CLIENT_COMMANDS.includes(verb)) return await this.client.run(words);
+    if (verb === 'add') return this.inBackground(this.memberChanges.add());
+    const nodes = this.cluster.ids.join(', ');
+    if (!['kill', 'stop', 'start', 'remove', 'replace'].includes(verb) || id === undefined) {
+      this.say(`commands: ${COMMAND_HELP}; nodes: ${nodes}`);
+      this.say(
+        `client commands: ${CLIENT_COMMANDS.join(', ')}. For the options, type for example: put --help`,
+      );
+      return;
+    }
+    const isStartable =
+      isDevNode(id) && (this.plan.external.includes(id) || existsSync(join(this.folder.path, id)));
+    if (!this.cluster.ids.includes(id) && !(verb === 'start' && isStartable)) {
+      this.say(`no node ${escapeControls(id)}: there are ${nodes}`);
+      return;
+    }
+    if (verb === 'remove') return this.inBackground(this.memberChanges.remove(id));
+    if (verb === 'replace') return this.inBackground(this.memberChanges.replace(id));
+    if (verb === 'start') {
+      await this.startNode(id);
+      const ready = this.cluster.waitUntilReady(id, this.givenUp.signal);
+      return this.inBackground(ready.then((isReady) => isReady && this.say(`${id} is ready`)));
+    }
+    const how = verb === 'kill' ? await this.cluster.kill(id) : await this.cluster.stop(id, STOP_MS);
+    if (!this.stopping) this.say(`${id} has ended: ${how}; to start it again type: start ${id}`);
+  }
+}
+
+const COMMAND_HELP = 'kill n2 (as kill -9), stop n2, start n2, add, remove n2, replace n2, status, quit';
+const CLIENT_HELP = `put greeting "hello world", get greeting, delete greeting, scan --values, help`;

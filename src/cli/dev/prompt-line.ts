@@ -1,0 +1,30 @@
+/** Lines typed at the prompt of `kindred dev`. */
+
+import { UsageError } from '../terminal.ts';
+
+/** The `kindred` commands that the prompt runs against its own cluster. Each of them finishes without further input. */
+export const CLIENT_COMMANDS: readonly string[] = [
+  ...['get', 'put', 'delete', 'touch', 'update', 'resolve', 'scan', 'count', 'inspect', 'locate'],
+  ...['buckets', 'bucket', 'cluster', 'top', 'repair', 'divergence', 'access', 'token', 'version'],
+];
+
+const escapes: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', '"': '"', '\\': '\\' };
+
+/**
+ * Splits a line into words. Quotes group a word only at its start, so JSON such as `{"a":1}` keeps its quotes. Double quotes support
+ * `\"`, `\\`, `\n`, `\r` and `\t`. A leading `kindred` or `npx kindred` is dropped. Throws UsageError.
+ */
+export function promptWords(line: string): string[] {
+  const command = line.replace(/^\s*(npx\s+)?kindred(\s|$)/, '');
+  const words = command.matchAll(/"((?:[^"\\]|\\.)*)"(?!\S)|'([^']*)'(?!\S)|\S+/g);
+  return [...words].map(([word, doubleQuoted, singleQuoted]) => {
+    if (doubleQuoted !== undefined)
+      return doubleQuoted.replace(/\\(.)/g, (pair, name) => escapes[name] ?? pair);
+    if (singleQuoted !== undefined) return singleQuoted;
+    if (/^["']/.test(word))
+      throw new UsageError(
+        `the word that starts with ${word} needs a closing ${word[0]} followed by a space or the end of the line`,
+      );
+    return word;
+  });
+}
