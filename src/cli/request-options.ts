@@ -386,7 +386,9 @@ function parseNatural(text: string): number {
 export function parseCount(text: string): number {
   const count = Number(text);
   if (!/^\d+$/.test(text) || !Number.isSafeInteger(count) || count < 1) {
-    throw new InvalidArgumentError('It must be a whole number from 1.');
+    throw new InvalidArgumentError(
+      `It must be a whole number from 1${count > 1 && /^\d+$/.test(text) ? ` to ${Number.MAX_SAFE_INTEGER}` : ''}.`,
+    );
   }
   return count;
 }
@@ -395,6 +397,9 @@ export function parseCount(text: string): number {
 export function strengthOf(
   flags: StrengthFlags,
 ): { $case: 'consistency'; value: ConsistencyLevel } | { $case: 'replicas'; value: number } | undefined {
+  // A larger number can't be encoded. The node checks smaller ones against the bucket.
+  if (flags.replicas !== undefined && flags.replicas >= 2 ** 32)
+    throw new UsageError(`--replicas is ${flags.replicas}, but must be from 1 to the bucket's replication`);
   if (flags.replicas !== undefined) return { $case: 'replicas', value: flags.replicas };
   if (flags.level === undefined) return undefined;
   return { $case: 'consistency', value: levelOf(flags.level, LEVEL_NAMES, '--level') };

@@ -103,7 +103,7 @@ const statuses: {
     notApplied(
       status.RESOURCE_EXHAUSTED,
       ErrorReason.ERROR_REASON_TOO_LARGE,
-      `bucket "${bucket}" holds as many bytes as its quota allows. Delete keys, or have the quota raised (kindred access quota ${bucket})`,
+      `bucket "${bucket}" holds as many bytes as its quota allows. Delete keys, or have the quota raised (kindred access quota ${bucket} --stored-bytes BYTES)`,
     ),
   overloaded: (failure) => ({
     code: status.RESOURCE_EXHAUSTED,

@@ -83,8 +83,10 @@ test('a file that may be cut off is warned about', () => {
 test.each([
   ['members: [{ id:\u00a0n1, host: a }]', /its name holds a space or another character .*"id:\\u00a0n1"/],
   ['timeouts: { drain_ms: "7" }', /must be a number, so remove the quotes; found "7"/],
+  ['timeouts: { drain_ms: 1m }', /must be a number of milliseconds: 60000; found "1m"/],
+  [`buckets: [${'{ name: a },'.repeat(1001)}]`, /buckets: has 1,001 items; the limit is 1,000$/],
   ['anti_entropy: { enabled: yes }', /must be true or false; found "yes"/],
   ['members: [{ id: 1, host: a }]', /members\[0\]\.id: must be text, so put it in quotes; found 1/],
-])('says what to change in %s', (text, message) => {
+])('says what to change, case %#', (text, message) => {
   expect(() => parseConfig({ file: { name: 'k.yaml', text } })).toThrow(message);
 });

@@ -8,6 +8,7 @@ import { accessShape, type RawAccess } from './access-config.ts';
 import { hostProblem } from './host.ts';
 import { nearest } from './nearest-name.ts';
 import { type RawTls, tlsShape } from './tls-config.ts';
+import { millisecondsOf, visible } from './value-text.ts';
 
 /** One leaf of the configuration: what may be set, and how. */
 export interface Knob {
@@ -388,24 +389,22 @@ function describe(issue: z.core.$ZodIssue): ShapeProblem[] {
   }
   // A line such as `members:` with nothing below it. A file that was cut off there looks the same.
   if (issue.input === null) return [{ path, message: 'is empty: fill it in, or remove it' }];
+  if (issue.code === 'too_big' && Array.isArray(issue.input)) {
+    const [count, limit] = [issue.input.length, issue.maximum].map((number) => number.toLocaleString('en'));
+    return [{ path, message: `has ${count} items; the limit is ${limit}` }];
+  }
   const found = issue.input === undefined ? 'it is missing' : `found ${visible(issue.input)}`;
   if (issue.code === 'invalid_type' && typeof issue.input === 'string') {
     if (issue.expected === 'boolean') return [{ path, message: `must be true or false; ${found}` }];
     if (issue.input.trim() !== '' && Number.isFinite(Number(issue.input)))
       return [{ path, message: `must be a number, so remove the quotes; ${found}` }];
+    const ms = /_ms(_|$)/.test(String(path.at(-1))) ? millisecondsOf(issue.input) : undefined;
+    if (ms !== undefined) return [{ path, message: `must be a number of milliseconds: ${ms}; ${found}` }];
   }
   if (issue.code === 'invalid_type' && issue.expected === 'string' && typeof issue.input !== 'object')
     return [{ path, message: `must be text, so put it in quotes; ${found}` }];
   const wanted = issue.message.replace(/^Invalid (input|option): /, '').replace(/^Too (big|small): /, '');
   return [{ path, message: `${wanted}; ${found}` }];
-}
-
-/** JSON in which unusual spaces and invisible characters are written as escapes. */
-function visible(value: unknown): string {
-  return JSON.stringify(value).replace(
-    /[\u00a0\u2000-\u200f\u2028-\u202f\u2060\u3000\ufeff]/g,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
 }
 
 function fieldsAt(path: readonly (string | number)[]): string[] {
