@@ -1,6 +1,7 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { gunzipSync } from 'node:zlib';
 import { createServer, type Server, ServerError, Status } from 'nice-grpc';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { failureOf, runCommandLine } from '../../../test/support/scripted-node.ts';
@@ -23,24 +24,35 @@ let server: Server;
 let endpoint: string;
 /** The cluster maps by which exports are answered, one after the other. Only that with the number 7 has the bucket. */
 let maps: number[];
+/** What the node reports when a backup starts. */
+let current = { epoch: 7, buckets: ['carts'] };
 
 beforeAll(async () => {
   server = createServer();
-  const configuration = JSON.stringify({ cluster: { id: 'shop' }, buckets: [{ name: 'carts' }] });
-  server.add(cluster, { exportConfiguration: async () => ({ configuration }) });
-  server.add(topology, { getTopology: async () => ({ topology: { epoch: 7 } }) });
+  server.add(cluster, {
+    exportConfiguration: async () => ({
+      configuration: JSON.stringify({
+        cluster: { id: 'shop' },
+        buckets: current.buckets.map((name) => ({ name })),
+      }),
+    }),
+  });
+  server.add(topology, { getTopology: async () => ({ topology: { epoch: current.epoch } }) });
   server.add(access, {
     getAccess: async () => {
       throw new ServerError(Status.PERMISSION_DENIED, 'needs administer');
     },
   });
   server.add(exports, {
-    async *export(_request, context) {
+    async *export({ range }, context) {
+      if (range?.bucket === 'denied') throw new ServerError(Status.PERMISSION_DENIED, 'needs inspect');
       const topologyEpoch = maps.shift() ?? 7;
       const reason = ErrorReason.ERROR_REASON_BUCKET_UNKNOWN;
       if (topologyEpoch !== 7)
         failureOf(Status.NOT_FOUND, 'no such bucket', { reason, topologyEpoch })(context);
-      const record = ExportedRecord.fromPartial({ key: { bucket: 'carts', key: Buffer.from('a') } });
+      const record = ExportedRecord.fromPartial({
+        key: { bucket: 'carts', key: Buffer.from(`of-map-${current.epoch}`) },
+      });
       yield { records: [record], resumeToken: Buffer.from('end'), done: true };
     },
   });
@@ -62,4 +74,37 @@ test('a bucket that was deleted since the backup began is left out', async () =>
   maps = [8];
   const made = await runCommandLine(endpoint, ['backup', join(directory, 'deleted')]);
   expect([made.code, made.out]).toEqual([0, 'carts: 0 records\n']);
+});
+
+test('a resumed backup has the buckets that the cluster has now', async () => {
+  const path = join(directory, 'resumed');
+  const savedKey = (bucket: string): string => {
+    const [, record = ''] = String(gunzipSync(readFileSync(join(path, `${bucket}-00001.jsonl.gz`)))).split(
+      '\n',
+    );
+    return atob(JSON.parse(record).key.key);
+  };
+  maps = [];
+  current = { epoch: 7, buckets: ['default', 'carts', 'old', 'denied'] };
+  expect((await runCommandLine(endpoint, ['backup', path])).code).toBe(1);
+  // Under the same map, the finished buckets are not read again.
+  expect((await runCommandLine(endpoint, ['backup', path])).err).not.toContain('saved again');
+
+  current = { epoch: 12, buckets: ['default', 'carts', 'orders'] };
+  const { code, out, err } = await runCommandLine(endpoint, ['backup', path]);
+  expect([code, out]).toEqual([0, 'default: 1 record\ncarts: 1 record\norders: 1 record\n']);
+  expect(err).toContain('bucket old was deleted after the backup started');
+  expect(['default', 'carts', 'orders'].map(savedKey)).toEqual(['of-map-7', 'of-map-12', 'of-map-12']);
+  const { configuration } = JSON.parse(readFileSync(join(path, 'backup.json'), 'utf8'));
+  expect(configuration.buckets).toContainEqual({ name: 'orders' });
+  expect((await runCommandLine(endpoint, ['restore', path, '--check'])).out).toContain('good: 3 records');
+});
+
+test('import and restore name the other command when they get its input', async () => {
+  const path = join(directory, 'mixed-up');
+  current = { epoch: 7, buckets: ['carts'] };
+  await runCommandLine(endpoint, ['backup', path]);
+  expect((await runCommandLine(endpoint, ['import', path])).err).toContain(`kindred restore ${path}`);
+  const file = join(path, 'carts-00001.jsonl.gz');
+  expect((await runCommandLine(endpoint, ['restore', file])).err).toContain(`kindred import ${file}`);
 });

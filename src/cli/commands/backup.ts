@@ -34,13 +34,20 @@ async function backUp(
   flags: ConnectionFlags,
   terminal: Terminal,
 ): Promise<number> {
-  const begun = await openBackup(client, directory);
-  const interrupt = new Interrupt();
   const progress = new ProgressLine(terminal, flags.json);
+  const notes: string[] = [];
+  const note = (text: string): void => {
+    notes.push(text);
+    progress.clear();
+    if (flags.json !== true) terminal.err(`${text}\n`);
+  };
+  const begun = await openBackup(client, directory, note);
+  const interrupt = new Interrupt();
   let manifest = begun;
   try {
     manifest = await runBackup(client, directory, begun, {
       signal: interrupt.signal,
+      note,
       onProgress: (bucket, fraction, records) =>
         progress.show(() => `${bucket}: ${Math.floor(fraction * 100)} %, ${recordsText(records)}`),
     });
@@ -48,12 +55,19 @@ async function backUp(
     interrupt.release();
     progress.clear();
   }
-  tellEnd(manifest, directory, flags, terminal);
+  tellEnd({ ...manifest, notes }, directory, flags, terminal);
   return manifest.finished === null ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
 }
 
 function tellEnd(
-  { cluster, begun, finished, access, buckets }: BackupManifest,
+  {
+    cluster,
+    begun,
+    finished,
+    access,
+    buckets,
+    notes,
+  }: BackupManifest & { readonly notes: readonly string[] },
   directory: string,
   flags: ConnectionFlags,
   terminal: Terminal,
@@ -64,7 +78,7 @@ function tellEnd(
     done: isDone,
   }));
   if (flags.json === true) {
-    terminal.out(`${JSON.stringify({ cluster, directory, begun, finished, buckets: counted })}\n`);
+    terminal.out(`${JSON.stringify({ cluster, directory, begun, finished, buckets: counted, notes })}\n`);
     return;
   }
   for (const { name, records, done } of counted)

@@ -1,48 +1,60 @@
-/** `kindred import`: merges exported records into a cluster. */
+/** `kindred import`: loads rows from CSV, JSON and similar files, or merges the records of `kindred export`. */
 
+import { existsSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { Command } from 'commander';
-import { grouped } from '../../core/coordinator/failure.ts';
 import type { ClusterClient } from '../client.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { ImportRun, type ImportTotals, type RecordLine } from '../export/import-run.ts';
-import { fileLines, linesOf } from '../export/line-reader.ts';
-import { ExportCheck, IncompleteExport } from '../export/record-lines.ts';
-import { Interrupt } from '../interrupt.ts';
-import { ProgressLine, recordsText } from '../progress-line.ts';
-import { addConnectionOptions, type ConnectionFlags, parseCount } from '../request-options.ts';
+import { isKindredExport } from '../import/input-format.ts';
+import { type Input, openFile, openStream } from '../import/input-text.ts';
+import { addRowOptions, type ImportFlags, rowArguments } from '../import/row-options.ts';
+import { addConnectionOptions, parseCount } from '../request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { clusterCommand } from '../suggested-command.ts';
+import { clusterCommand, shellWord } from '../suggested-command.ts';
 import { type Terminal, UsageError } from '../terminal.ts';
 
-interface ImportFlags extends ConnectionFlags {
-  readonly bucket?: string;
-  readonly incomplete?: boolean;
-  readonly skip?: number;
-}
+const examples = `
+Examples:
+  kindred import users.csv --dry-run
+  kindred import users.csv --key-field email --bucket users
+  kindred import orders.jsonl --key-template 'order:{id}' --value-field total
+  etcdctl get '' --prefix -w json | kindred import
+`;
 
 /** Adds the command to `program`. */
 export function addImportCommand(program: Command, context: CommandContext): void {
-  addConnectionOptions(
-    program
-      .command('import')
-      .description('merge exported records into what is stored; may be repeated, and run while clients write')
-      .argument('[files...]', 'of "kindred export", also compressed by gzip (default: standard input)'),
-  )
-    .option('-b, --bucket <name>', 'into this bucket (default: that of the records)')
-    .option('--incomplete', 'take also files that were cut or changed since the export')
-    .option('--skip <records>', 'leave out so many records at the beginning', parseCount)
-    .action(async (files: string[], flags: ImportFlags) => {
-      const whenUnknown = 'import again, which does no harm';
-      let begun: ImportTotals | undefined;
-      const onBegin = (totals: ImportTotals): void => {
-        begun = totals;
-      };
+  const command: Command = program
+    .command('import')
+    .description('load CSV, TSV, JSON, JSON Lines, or an export of etcd, DynamoDB or Kindred')
+    .argument('[files...]', 'files to read, optionally compressed with gzip (default: standard input)')
+    .option(
+      '-b, --bucket <name>',
+      'bucket to write to (default: "default", or the bucket of a Kindred export)',
+    )
+    .option('--dry-run', 'read and check the input, but write nothing');
+  addConnectionOptions(addRowOptions(command))
+    .option('--skip <count>', 'skip this many rows or records, to resume an import', parseCount)
+    .option('--incomplete', 'accept a Kindred export that was truncated or edited')
+    .addHelpText('after', examples)
+    .action(async (names: string[], flags: ImportFlags) => {
+      if (
+        flags.key !== undefined &&
+        flags.cert === undefined &&
+        /^[\w -]+$/.test(flags.key) &&
+        !existsSync(flags.key)
+      )
+        command.error(
+          `error: --key names a TLS private key. To choose the key column, use --key-field ${shellWord(flags.key)}`,
+        );
+      const files = names.length === 1 && names[0] === '-' ? [] : names;
+      let result: (() => object | undefined) | undefined;
       const importing = async (client: ClusterClient): Promise<{ readonly exit: number }> => ({
-        exit: await runImport(client, files, flags, context.terminal, onBegin),
+        exit: await runImport(client, files, flags, context.terminal, (soFar) => {
+          result = soFar;
+        }),
       });
-      const soFar = (): object | undefined =>
-        begun && begun.merged + begun.kept + begun.failed > 0 ? { ...begun, problem: null } : undefined;
-      await runClientCommand(context, flags, importing, { whenUnknown, soFar });
+      const whenUnknown = 'resume the import, or run it again';
+      await runClientCommand(context, flags, importing, { whenUnknown, soFar: () => result?.() });
     });
 }
 
@@ -51,112 +63,61 @@ async function runImport(
   files: readonly string[],
   flags: ImportFlags,
   terminal: Terminal,
-  onBegin: (totals: ImportTotals) => void,
+  onBegin: (soFar: () => object | undefined) => void,
 ): Promise<number> {
-  const { incomplete = false, skip = 0, bucket, json } = flags;
-  // Before anything is sent. What comes through a pipe can be checked only on its way.
-  if (!incomplete) for (const file of files) await checkFile(file);
-  const sources =
-    files.length > 0
-      ? files.map((file) => ({ name: `${file}, `, lines: fileLines(file) }))
-      : [{ name: '', lines: linesOf(terminal.stdin, 'standard input') }];
-  const interrupt = new Interrupt();
-  const progress = new ProgressLine(terminal, json);
-  const run = new ImportRun(client, recordsOf(sources, { incomplete, skip }), {
-    bucket,
-    signal: interrupt.signal,
-    onProgress: ({ merged, failed }) => progress.show(() => recordsText(merged + failed)),
-  });
-  onBegin(run.totals);
-  let problem: string | undefined;
+  for (const file of files) await requireFile(file, flags);
+  // A fragment of an export may start with anything, so --incomplete skips format detection.
+  const opened = flags.incomplete === true ? undefined : await openFirst(files, flags, terminal);
   try {
-    await run.run();
-  } catch (error) {
-    if (error instanceof IncompleteExport) problem = error.message;
-    else {
-      progress.clear();
-      // What to go on with leaves out the records that were refused, so they have to be named. With --json, the failure's answer does.
-      if (json !== true) tellEnd(run.totals, problem, flags, terminal);
-      tellResume(run.totals, files, flags, terminal);
-      throw error;
+    if (opened !== undefined && !isKindredExport(opened.first.head)) {
+      const { importRows } = await import('../import/import-rows.ts');
+      return await importRows(client, { files, ...opened }, flags, terminal, onBegin);
     }
+    const [option] = rowArguments(flags);
+    if (option !== undefined)
+      throw new UsageError(
+        `${opened?.first.name} holds the full records of "kindred export", so ${option} doesn't apply. Import it without that option`,
+      );
+    const { importRecords } = await import('../import/import-records.ts');
+    const piped = files.length === 0 ? opened?.first : undefined;
+    return await importRecords(client, { files, piped }, flags, terminal, onBegin);
   } finally {
-    interrupt.release();
-    progress.clear();
-  }
-  tellEnd(run.totals, problem, flags, terminal);
-  if (interrupt.signal.aborted) tellResume(run.totals, files, flags, terminal);
-  const isWhole = problem === undefined && run.totals.failed === 0 && !interrupt.signal.aborted;
-  return isWhole ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
-}
-
-async function checkFile(file: string): Promise<void> {
-  const check = new ExportCheck();
-  try {
-    for await (const line of fileLines(file)) check.next(line);
-    check.finish();
-  } catch (error) {
-    if (!(error instanceof IncompleteExport)) throw error;
-    throw new UsageError(`${file} is not whole: ${error.message}. To take it as it is: --incomplete`);
+    opened?.first.close();
   }
 }
 
-/** Throws IncompleteExport behind the last record of an export that is not whole. */
-async function* recordsOf(
-  sources: readonly { readonly name: string; readonly lines: AsyncIterable<string> }[],
-  { incomplete, skip }: { readonly incomplete: boolean; readonly skip: number },
-): AsyncGenerator<RecordLine, void, undefined> {
-  let records = 0;
-  for (const { name, lines } of sources) {
-    const check = new ExportCheck();
-    let number = 0;
-    for await (const text of lines) {
-      number++;
-      const isRecord = incomplete ? isRecordLine(text) : check.next(text);
-      if (isRecord && ++records > skip) yield { text, place: `${name}line ${number}` };
-    }
-    if (!incomplete) check.finish();
-  }
-}
-
-function isRecordLine(text: string): boolean {
-  return !/^\s*\{\s*"(kindredExport|end)"\s*:/.test(text);
-}
-
-function tellResume(
-  { done }: ImportTotals,
+/** Opens the first input that isn't empty. Its content decides whether rows or records are imported. */
+async function openFirst(
   files: readonly string[],
-  flags: ImportFlags,
+  { encoding }: ImportFlags,
   terminal: Terminal,
-): void {
-  if (flags.json === true) return;
-  const skip = done + (flags.skip ?? 0);
-  const options = [
-    ...(flags.bucket === undefined ? [] : ['--bucket', flags.bucket]),
-    ...(flags.incomplete === true ? ['--incomplete'] : []),
-    ...(skip === 0 ? [] : ['--skip', String(skip)]),
-  ];
-  terminal.err(
-    `broken off after ${recordsText(skip)}. To go on: ${clusterCommand(flags, 'import', ...files, ...options)}\n`,
-  );
+): Promise<{ readonly first: Input; readonly firstIndex: number }> {
+  if (files.length === 0 && terminal.stdin.isTTY === true)
+    throw new UsageError('name a file to import, or pipe the data to this command');
+  for (let index = 0; ; index++) {
+    const file = files[index];
+    const input = await (file === undefined
+      ? openStream(terminal.stdin, 'standard input', encoding)
+      : openFile(file, encoding));
+    if (!input.isComplete || input.head.trim() !== '') return { first: input, firstIndex: index };
+    if (index + 1 >= files.length)
+      throw new UsageError(files.length > 1 ? 'all files are empty' : `${input.name} is empty`);
+  }
 }
 
-function tellEnd(
-  { merged, contained, kept, failed, failures, done }: ImportTotals,
-  problem: string | undefined,
-  flags: ImportFlags,
-  terminal: Terminal,
-): void {
-  if (flags.json === true) {
-    terminal.out(
-      `${JSON.stringify({ merged, contained, kept, failed, failures, done, problem: problem ?? null })}\n`,
+/** Checks every path before anything is written, so that a typo in the last one doesn't leave a partial import. */
+async function requireFile(path: string, flags: ImportFlags): Promise<void> {
+  const found = await stat(path).catch((error: Error) => {
+    throw new UsageError(`${path} cannot be read: ${error.message}`, { cause: error });
+  });
+  if (!found.isDirectory()) return;
+  if (existsSync(join(path, 'backup.json')))
+    throw new UsageError(`${path} is a backup. To restore it: ${clusterCommand(flags, 'restore', path)}`);
+  if (existsSync(join(path, 'manifest-summary.json')))
+    throw new UsageError(
+      `${path} is a DynamoDB export. Name its data files: ${shellWord(join(path, 'data'))}/*.json.gz`,
     );
-    return;
-  }
-  terminal.err(`imported ${recordsText(merged)}, already there: ${grouped(contained)}\n`);
-  if (kept > 0)
-    terminal.err(`${grouped(kept)} keys of linearizable buckets have another value by now, which stays\n`);
-  for (const failure of failures) terminal.err(`${failure}\n`);
-  if (failed > 0) terminal.err(`not imported: ${recordsText(failed)}. The first of them are above\n`);
-  if (problem !== undefined) terminal.err(`the export is not whole: ${problem}\n`);
+  throw new UsageError(
+    `${path} is a directory. Name the files to import, such as ${shellWord(join(path, '/'))}*.csv`,
+  );
 }

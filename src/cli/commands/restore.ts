@@ -1,5 +1,7 @@
 /** `kindred restore`: brings a backup back, into the same cluster or another one. */
 
+import { stat } from 'node:fs/promises';
+import { basename, dirname } from 'node:path';
 import { type Command, Option } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
 import type { ClusterClient } from '../client.ts';
@@ -60,6 +62,7 @@ async function restore(
 ): Promise<number> {
   const { bucket, into, json } = flags;
   if (into !== undefined && bucket === undefined) throw new UsageError('--into needs --bucket');
+  await rejectFile(directory, flags);
   const manifest = await readManifest(directory);
   if (manifest === undefined) throw new UsageError(`${directory} has no backup.json: is it a backup?`);
   const buckets = manifest.buckets.filter(({ name }) => bucket === undefined || name === bucket);
@@ -104,6 +107,19 @@ async function restore(
   return isWhole && report.buckets.every(({ totals }) => totals.failed === 0)
     ? CLIENT_EXIT.ok
     : CLIENT_EXIT.failed;
+}
+
+/** Throws UsageError, with the command to use instead, if `path` is a file. */
+async function rejectFile(path: string, flags: RestoreFlags): Promise<void> {
+  // If the path can't be examined, reading the manifest reports why.
+  if ((await stat(path).catch(() => undefined))?.isFile() !== true) return;
+  if (basename(path) === 'backup.json')
+    throw new UsageError(
+      `name the backup's directory: ${restoreCommand(dirname(path), flags, flags.bucket, flags.into)}`,
+    );
+  throw new UsageError(
+    `${path} is a file, but a backup is a directory. To load an export or another data file: ${clusterCommand(flags, 'import', path)}`,
+  );
 }
 
 /** Creates what is missing, before any record is sent, because it is quick and may be refused. Throws UsageError and CallFailure. */

@@ -56,6 +56,8 @@ export async function readManifest(directory: string): Promise<BackupManifest | 
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (code === 'ENOENT') return undefined;
+    if (code === 'ENOTDIR')
+      throw new UsageError(`${directory} is a file, but a backup is a directory`, { cause: error });
     throw new UsageError(`${path} cannot be read: ${message}`, { cause: error });
   }
   try {

@@ -23,14 +23,19 @@ import { crcText, endLine, headerLine, noRecords, type RecordSum, withRecord } f
 
 export interface BackupOptions {
   readonly signal: AbortSignal;
+  readonly note: (text: string) => void;
   readonly onProgress: (bucket: string, progress: number, records: number) => void;
 }
 
 /** About how many bytes of lines a file gets, before it is compressed. */
 const fileBytes = 256 * 1024 * 1024;
 
-/** Begins a backup, or goes on with one that was broken off. Throws UsageError and CallFailure. */
-export async function openBackup(client: ClusterClient, directory: string): Promise<BackupManifest> {
+/** Starts a backup, or resumes an interrupted one with the buckets that the cluster has now. Throws UsageError and CallFailure. */
+export async function openBackup(
+  client: ClusterClient,
+  directory: string,
+  note: (text: string) => void,
+): Promise<BackupManifest> {
   const found = await readManifest(directory);
   const { text, mapNumber } = await client.read(async (node) => {
     const { configuration } = await node.call(ClusterServiceDefinition, 'exportConfiguration', {});
@@ -40,32 +45,66 @@ export async function openBackup(client: ClusterClient, directory: string): Prom
   });
   const configuration = JSON.parse(text) as BackupManifest['configuration'] & { cluster: { id: string } };
   const cluster = configuration.cluster.id;
-  if (found !== undefined) {
-    if (found.finished !== null)
-      throw new UsageError(
-        `${directory} has a backup of ${found.cluster} from ${found.begun}: choose another directory`,
-      );
-    if (found.cluster !== cluster)
-      throw new UsageError(
-        `${directory} has an unfinished backup of ${found.cluster}, and this is ${cluster}`,
-      );
-    return found;
-  }
-  await mkdir(directory, { recursive: true });
-  if ((await readdir(directory)).length > 0)
-    throw new UsageError(`${directory} is not empty, and has no backup: choose another directory`);
+  if (found === undefined) {
+    await mkdir(directory, { recursive: true });
+    // A run that was killed while it wrote its first manifest leaves only the temporary file.
+    if ((await readdir(directory)).some((name) => name !== 'backup.json.new'))
+      throw new UsageError(`${directory} is not empty, and has no backup: choose another directory`);
+  } else if (found.finished !== null)
+    throw new UsageError(
+      `${directory} has a backup of ${found.cluster} from ${found.begun}: choose another directory`,
+    );
+  else if (found.cluster !== cluster)
+    throw new UsageError(`${directory} has an unfinished backup of ${found.cluster}, and this is ${cluster}`);
+  else if (mapNumber < (found.mapNumber ?? 0))
+    throw new UsageError(
+      `${directory} has an unfinished backup from cluster map ${found.mapNumber}, but this node has the older map ${mapNumber}. Try again when the node has caught up, or choose another directory if the cluster was rebuilt`,
+    );
+  const names = configuration.buckets.map(({ name }) => name);
+  // A bucket may have been deleted and created again under any newer map. Only "default" can't be deleted.
+  const isSameBucket = (name: string): boolean => mapNumber === found?.mapNumber || name === 'default';
+  const { buckets, obsolete } = bucketsToSave(found, names, isSameBucket, note);
   const manifest: BackupManifest = {
     kindredBackup: 1,
     cluster,
-    begun: new Date().toISOString(),
+    begun: found?.begun ?? new Date().toISOString(),
     finished: null,
     configuration,
     mapNumber,
-    access: await accessOf(client),
-    buckets: configuration.buckets.map(({ name }) => ({ name, files: [], resumeToken: '', isDone: false })),
+    access: (await accessOf(client)) ?? found?.access ?? null,
+    buckets,
   };
   await writeManifest(directory, manifest);
+  for (const { name } of obsolete) await rm(join(directory, name), { force: true });
   return manifest;
+}
+
+/** Carries over the progress of an interrupted backup where it is still valid. `obsolete`: the files of buckets that start over. */
+function bucketsToSave(
+  found: BackupManifest | undefined,
+  names: readonly string[],
+  isSameBucket: (name: string) => boolean,
+  note: (text: string) => void,
+): { readonly buckets: readonly BackupBucket[]; readonly obsolete: readonly BackupFile[] } {
+  for (const { name, files } of found?.buckets ?? []) {
+    if (names.includes(name)) continue;
+    const kept =
+      files.length === 0 ? '' : `. Its files (${name}-*.jsonl.gz) remain, and "kindred import" can read them`;
+    note(`bucket ${name} was deleted after the backup started, so it is no longer part of the backup${kept}`);
+  }
+  const obsolete: BackupFile[] = [];
+  const buckets = names.map((name) => {
+    const before = found?.buckets.find((bucket) => bucket.name === name);
+    if (before !== undefined && isSameBucket(name)) return before;
+    if (before === undefined && found !== undefined)
+      note(`bucket ${name} was created after the backup started, and is included`);
+    if (before !== undefined && before.files.length > 0) {
+      note(`bucket ${name} is saved again from the start, because it may have been deleted and re-created`);
+      obsolete.push(...before.files);
+    }
+    return { name, files: [], resumeToken: '', isDone: false };
+  });
+  return { buckets, obsolete };
 }
 
 /** Resolves with what there is when all is done, or when the signal was aborted. */
@@ -103,7 +142,7 @@ async function writeFile(
   directory: string,
   { cluster, mapNumber = 0 }: Pick<BackupManifest, 'cluster' | 'mapNumber'>,
   bucket: BackupBucket,
-  { signal, onProgress }: BackupOptions,
+  { signal, note, onProgress }: BackupOptions,
 ): Promise<BackupBucket> {
   const name = `${bucket.name}-${String(bucket.files.length + 1).padStart(5, '0')}.jsonl.gz`;
   const path = join(directory, name);
@@ -135,7 +174,11 @@ async function writeFile(
   } catch (error) {
     if (!(error instanceof CallFailure)) throw error;
     // It was deleted since the backup began, with all its keys.
-    if (error.reason === 'BUCKET_UNKNOWN' && !isOutdated(error, mapNumber)) isDone = true;
+    isDone = error.reason === 'BUCKET_UNKNOWN' && !isOutdated(error, mapNumber);
+    if (isDone)
+      note(
+        `bucket ${bucket.name} was deleted during the backup, which has only the keys that were read before`,
+      );
     else failure = error;
   }
   await output.write(`${endLine(sum)}\n`);

@@ -1,4 +1,4 @@
-/** Calls of ExportService. Their streams go through grpc-js; all other calls of the command line are unary, and make do without it. */
+/** Calls of ExportService, and the Pipeline call of an import. Their streams go through grpc-js; all other calls of the command line are unary, and make do without it. */
 
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import { connectivityState } from '@grpc/grpc-js';
@@ -10,6 +10,11 @@ import {
   ExportServiceDefinition,
   ImportResponse,
 } from '../../gen/kindred/v1/export.ts';
+import {
+  KeyValueServiceDefinition,
+  type PipelineRequest,
+  type PipelineResponse,
+} from '../../gen/kindred/v1/kv.ts';
 import type { ClusterClient } from '../client.ts';
 import { type CallFailure, callFailure } from '../failure.ts';
 import { credentialsOf } from '../grpc-credentials.ts';
@@ -57,6 +62,21 @@ const definition = {
   },
 };
 
+const { pipeline } = KeyValueServiceDefinition.methods;
+/** Without `fromPartial`, which nice-grpc would call to copy every request. */
+const pipelineDefinition = {
+  pipeline: {
+    path: `/${KeyValueServiceDefinition.fullName}/${pipeline.name}`,
+    requestStream: true,
+    responseStream: true,
+    requestSerialize: (request: PipelineRequest) => pipeline.requestType.encode(request).finish(),
+    requestDeserialize: (bytes: Uint8Array) => pipeline.requestType.decode(bytes),
+    responseSerialize: notSent,
+    responseDeserialize: (bytes: Uint8Array) => pipeline.responseType.decode(bytes),
+    options: {},
+  },
+} as const;
+
 /** One node, for streams. */
 export class ExportNode {
   readonly endpoint: string;
@@ -103,6 +123,16 @@ export class ExportNode {
   ): AsyncGenerator<ImportResponse, void, undefined> {
     return this.#told(true, signal, (options) =>
       createClient(definition, this.#channel).import(messages, { ...options, signal }),
+    );
+  }
+
+  /** Throws CallFailure. */
+  pipeline(
+    messages: AsyncIterable<PipelineRequest>,
+    signal: AbortSignal,
+  ): AsyncGenerator<PipelineResponse, void, undefined> {
+    return this.#told(true, signal, (options) =>
+      createClient(pipelineDefinition, this.#channel).pipeline(messages, { ...options, signal }),
     );
   }
 

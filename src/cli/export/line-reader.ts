@@ -9,6 +9,7 @@ import { UsageError } from '../terminal.ts';
 /** Longer than any record: four times 8 MiB in base64. */
 const lineBytesMax = 128 * 1024 * 1024;
 const lineFeed = 10;
+const carriageReturn = 13;
 /** So many show how a text is encoded. */
 const encodingBytes = 3;
 const gzipMark = [0x1f, 0x8b];
@@ -56,12 +57,15 @@ async function* readLines(input: Readable): AsyncGenerator<string, void, undefin
   let restBytes = 0;
   let isFirst = true;
   const text = (line: Buffer): string => {
-    const decoded = line.toString('utf8').replace(/\r$/, '');
+    const decoded = line.toString('utf8');
     if (!isFirst) return decoded;
     isFirst = false;
     return decoded.replace(/^\uFEFF/, '');
   };
   for await (const chunk of inUtf8(await decompressed(input))) {
+    // CR ends a line too. The empty line between CR and LF is dropped like any other.
+    for (let at = chunk.indexOf(carriageReturn); at >= 0; at = chunk.indexOf(carriageReturn, at))
+      chunk[at] = lineFeed;
     let from = 0;
     for (;;) {
       const end = chunk.indexOf(lineFeed, from);
@@ -80,7 +84,8 @@ async function* readLines(input: Readable): AsyncGenerator<string, void, undefin
   if (last !== '') yield last;
 }
 
-async function decompressed(input: Readable): Promise<AsyncIterable<Buffer>> {
+/** The bytes of the input, decompressed if it is a gzip file. */
+export async function decompressed(input: Readable): Promise<AsyncIterable<Buffer>> {
   const chunks = input[Symbol.asyncIterator]() as AsyncIterator<Buffer | string>;
   let start = Buffer.alloc(0);
   while (start.length < gzipMark.length) {

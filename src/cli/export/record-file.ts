@@ -4,7 +4,7 @@ import { createWriteStream } from 'node:fs';
 import { open, stat, truncate } from 'node:fs/promises';
 import { finished } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
-import { type Terminal, UsageError } from '../terminal.ts';
+import { printData, type Terminal, UsageError } from '../terminal.ts';
 
 export interface LineOutput {
   /** Resolves when more may be written. */
@@ -16,7 +16,7 @@ export interface LineOutput {
 export function standardOutput(terminal: Terminal): LineOutput {
   return {
     async write(lines) {
-      terminal.out(lines);
+      printData(terminal, lines);
       await terminal.outTaken?.();
     },
     close: async () => 0,

@@ -52,7 +52,7 @@ test('what is missing or was changed is told', () => {
   expect(problem(whole.slice(0, -1))).toContain('the export that begins in line 1 has no last line');
   expect(problem([...whole.slice(0, -1), ...whole])).toContain('has no last line');
   expect(problem(whole.toSpliced(2, 1))).toBe('line 4 says 3 records, and there are 2');
-  expect(problem(whole.with(2, '{"key":{"key":"Yz=="}}'))).toContain('their checksum differs');
+  expect(problem(whole.with(2, '{"key":{"key":"Yz=="}}'))).toContain('including spaces and the order');
   expect(problem([header.replace('"format":1', '"format":2')])).toContain('a newer release');
 });
 
@@ -70,7 +70,8 @@ test('lines come with any line ends and encoding, compressed, and in any pieces'
   const members = Buffer.concat([gzipSync(plain.subarray(0, 50)), gzipSync(plain.subarray(50))]);
   const powerShell = Buffer.from(`\uFEFF${whole.join('\r\n')}`, 'utf16le');
   const unmarked = Buffer.from(whole.join('\n'), 'utf16le').swap16();
-  for (const bytes of [plain, windows, members, powerShell, unmarked])
+  const classicMac = Buffer.from(whole.join('\r'));
+  for (const bytes of [plain, windows, classicMac, members, powerShell, unmarked])
     for (const size of [1, 7, 1_000]) expect(await read(bytes, size)).toEqual(whole);
   expect(await read(Buffer.alloc(0), 1)).toEqual([]);
   await expect(read(members.subarray(0, -20), 100)).rejects.toThrow(

@@ -100,15 +100,16 @@ export class ExportCheck {
       );
     if (told.crc32 !== crcText(sum))
       throw new IncompleteExport(
-        `the records before line ${this.#lines} were changed: their checksum differs`,
+        `the records before line ${this.#lines} were changed: their checksum differs. The checksum covers the exact text, including spaces and the order of members`,
       );
   }
 }
 
 function checkHeader(line: string): void {
   const header = partOf(line, 'kindredExport') as Partial<ExportHeader> | undefined;
-  if (header?.format !== 1)
-    throw new IncompleteExport(`it has format ${header?.format}, which a newer release of kindred reads`);
+  if (typeof header?.format !== 'number') throw new IncompleteExport('its header line is corrupt');
+  if (header.format !== 1)
+    throw new IncompleteExport(`it has format ${header.format}, which a newer release of kindred reads`);
 }
 
 function partOf(line: string, name: string): unknown {

@@ -1,0 +1,84 @@
+/** The plain formats of `kindred export`: one key and its current value per line, without version history. */
+
+import type { ScanRow } from '../../gen/kindred/v1/kv.ts';
+import type { Key, Version } from '../../gen/kindred/v1/types.ts';
+import { timestampText } from '../answer-text.ts';
+import { decodeText, formatBytes, previewBytes } from '../bytes-text.ts';
+import { mergedJson } from '../merged-text.ts';
+
+export interface PlainOptions {
+  readonly format: 'jsonl' | 'csv';
+  /** Writes all keys and values in base64. */
+  readonly base64: boolean;
+}
+
+/** Why a key is missing from the file. */
+export type Omission = 'siblings' | 'binary' | 'group';
+/** What the line of a key doesn't preserve. */
+export type Loss = 'crdt' | 'attributes';
+
+export type PlainLine =
+  | { readonly kind: 'line'; readonly text: string; readonly loss: Loss | undefined }
+  | { readonly kind: 'omitted'; readonly why: Omission; readonly key: string };
+
+/** The text before the first row. */
+export function plainHeader({ format, base64 }: PlainOptions): string {
+  if (format === 'jsonl') return '';
+  return base64 ? 'keyBase64,valueBase64\n' : 'key,value\n';
+}
+
+export function plainLine({ key, result }: ScanRow, options: PlainOptions): PlainLine {
+  const { key: plainKey, group, groupKey } = key as Key;
+  const hasGroup = group !== undefined && group.length > 0;
+  const name = hasGroup ? (groupKey as Uint8Array) : plainKey;
+  const omitted = (why: Omission): PlainLine => ({
+    kind: 'omitted',
+    why,
+    key: hasGroup ? `${previewBytes(name)} in group ${previewBytes(group)}` : previewBytes(name),
+  });
+  const versions = result?.versions ?? [];
+  if (versions.length > 1) return omitted('siblings');
+  const { body, expireTime } = versions[0] as Version;
+  const value = body?.$case === 'value' ? body.value : undefined;
+  const merged = body?.$case === 'merged' ? Buffer.from(JSON.stringify(mergedJson(body.value))) : undefined;
+  const data = value?.data ?? (merged as Buffer);
+  const attributes = {
+    contentType: value === undefined ? 'application/json' : value.contentType || undefined,
+    metadata: Object.keys(value?.metadata ?? {}).length > 0 ? value?.metadata : undefined,
+    expires: expireTime && timestampText(expireTime),
+  };
+  const loss = merged === undefined ? undefined : 'crdt';
+  if (options.format === 'jsonl') {
+    const member = (field: string, bytes: Uint8Array): object => {
+      const text = options.base64 ? undefined : decodeText(bytes);
+      return text === undefined ? { [`${field}Base64`]: formatBytes(bytes, 'base64') } : { [field]: text };
+    };
+    const row = { ...member('key', name), ...(hasGroup && member('group', group)), ...member('value', data) };
+    return { kind: 'line', text: JSON.stringify({ ...row, ...attributes }), loss };
+  }
+  if (hasGroup) return omitted('group');
+  const cells = [name, data].map((bytes) =>
+    options.base64 ? formatBytes(bytes, 'base64') : decodeText(bytes),
+  );
+  if (!cells.every((cell) => cell !== undefined)) return omitted('binary');
+  const hasAttributes = Object.values(attributes).some((attribute) => attribute !== undefined);
+  return {
+    kind: 'line',
+    text: cells.map(csvCell).join(','),
+    loss: loss ?? (hasAttributes ? 'attributes' : undefined),
+  };
+}
+
+/** RFC 4180. */
+function csvCell(text: string): string {
+  return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
+}
+
+/** Each text follows a number of keys. */
+export const PLAIN_WARNINGS: Readonly<Record<Omission | Loss, string>> = {
+  siblings: 'left out because of siblings. Resolve them with "kindred resolve", or add --on-conflict latest',
+  binary: 'left out because CSV has no binary data. Add --base64, or use --format jsonl',
+  group: 'left out because the CSV file has no column for groups. Use --format jsonl',
+  crdt: 'written as a JSON snapshot of a counter, set or other data type, which would be imported as a plain value',
+  attributes: 'written without content type, metadata or expiration time. To keep them, use --format jsonl',
+};

@@ -1,0 +1,319 @@
+/**
+ * Writes entries through a Pipeline stream, at the consistency level and durability of their bucket.
+ *
+ * All entries go through one endpoint, and the next endpoint takes over if it fails. Entries with the same key are sent one after
+ * the other, so the last one in the file wins and no siblings arise.
+ */
+
+import { randomBytes } from 'node:crypto';
+import type { Operation, OperationResult, PipelineRequest, PutRequest } from '../../gen/kindred/v1/kv.ts';
+import {
+  type BlindWrite,
+  ConsistencyLevel,
+  type Key,
+  ReadOptions,
+  WriteOptions,
+} from '../../gen/kindred/v1/types.ts';
+import type { ClusterClient } from '../client.ts';
+import { isOutdated } from '../export/export-run.ts';
+import { ExportNode } from '../export/export-stream.ts';
+import { isPassing, Patience } from '../export/patience.ts';
+import { CallFailure, itemFailure } from '../failure.ts';
+import type { Entry } from './row-mapping.ts';
+
+export interface WriteTarget {
+  readonly bucket: string;
+  readonly blind: BlindWrite;
+  /** For entries that have no expiration time of their own. */
+  readonly ttlMs: number | undefined;
+  /**
+   * Whether every write carries a request ID. Without one, a write whose outcome is unknown is retried by reading the key first,
+   * so that the retry supersedes the first attempt.
+   */
+  readonly hasRequestIds: boolean;
+  /** A cluster map version that includes the bucket. */
+  readonly mapNumber: number;
+}
+
+/** `kept`: the key already had a value, which wasn't replaced. A CallFailure concerns only this entry. */
+export type WriteOutcome = 'written' | 'kept' | CallFailure;
+
+interface Write {
+  readonly entry: Entry;
+  readonly name: string;
+  readonly onEnd: (outcome: WriteOutcome) => void;
+  /** The next entry with the same key. */
+  next: Write | undefined;
+  requestId: Uint8Array | undefined;
+  /** Whether an earlier attempt may have been applied. */
+  isInDoubt: boolean;
+  /** From the read that precedes a retry without a request ID. */
+  context: Uint8Array | undefined;
+  isReading: boolean;
+}
+
+/** Twice what a node processes at once, so that it never waits for the next message. */
+const openMax = 2048;
+const openBytesMax = 16 * 1024 * 1024;
+const messageOperationsMax = 512;
+const messageBytes = 1024 * 1024;
+const noBytes = new Uint8Array(0);
+const readAll = ReadOptions.create({
+  strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL },
+  fallback: [ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM],
+  omitData: true,
+});
+
+/** Lets any number of waiters sleep until something changes. */
+class Change {
+  #next: PromiseWithResolvers<void> | undefined;
+
+  wait(): Promise<void> {
+    this.#next ??= Promise.withResolvers();
+    return this.#next.promise;
+  }
+
+  announce(): void {
+    this.#next?.resolve();
+    this.#next = undefined;
+  }
+}
+
+export class BulkWriter {
+  /** Writes that were retried without a request ID, and whose first attempt may be on a replica that couldn't be read. */
+  possibleSiblings = 0;
+  readonly #client: ClusterClient;
+  readonly #target: WriteTarget;
+  readonly #stop = new AbortController();
+  readonly #patience = new Patience(this.#stop.signal);
+  readonly #change = new Change();
+  readonly #running: Promise<void>;
+  /** The last unfinished write of each key. */
+  readonly #lastOfKey = new Map<string, Write>();
+  readonly #ready: Write[] = [];
+  #open = 0;
+  #openBytes = 0;
+  #inDoubt = 0;
+  #nextId = 0;
+  #failure: unknown;
+
+  constructor(client: ClusterClient, target: WriteTarget) {
+    this.#client = client;
+    this.#target = target;
+    this.#running = this.#run().catch((error: unknown) => {
+      this.#failure = error;
+      this.stop();
+    });
+  }
+
+  /** Aborted when the writer has stopped or failed. */
+  get stopped(): AbortSignal {
+    return this.#stop.signal;
+  }
+
+  get isFull(): boolean {
+    return this.#open >= openMax || this.#openBytes >= openBytesMax;
+  }
+
+  /** Whether an unfinished write may have been applied. */
+  get hasUnknown(): boolean {
+    return this.#inDoubt > 0;
+  }
+
+  /** `name` identifies the key. The write is sent after the next call of `flush`. */
+  add(entry: Entry, name: string, onEnd: (outcome: WriteOutcome) => void): void {
+    const write: Write = {
+      entry,
+      name,
+      onEnd,
+      next: undefined,
+      requestId: this.#target.hasRequestIds ? newRequestId() : undefined,
+      isInDoubt: false,
+      context: undefined,
+      isReading: false,
+    };
+    if (this.#open++ === 0) this.#patience.renew();
+    this.#openBytes += entry.data.length;
+    const before = this.#lastOfKey.get(name);
+    if (before === undefined) this.#ready.push(write);
+    else before.next = write;
+    this.#lastOfKey.set(name, write);
+  }
+
+  /** Sends what was added, and waits until there is room for another message. */
+  async flush(): Promise<void> {
+    this.#change.announce();
+    const hasRoom = (): boolean =>
+      this.#open <= openMax - messageOperationsMax && this.#openBytes < openBytesMax;
+    while (!hasRoom() && !this.stopped.aborted) await this.#change.wait();
+  }
+
+  /** Waits until all writes have ended or the writer has stopped. Throws CallFailure. */
+  async finish(): Promise<void> {
+    this.#change.announce();
+    while (this.#open > 0 && !this.stopped.aborted) await this.#change.wait();
+    this.stop();
+    await this.#running;
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /** Abandons the unfinished writes. */
+  stop(): void {
+    this.#stop.abort();
+    this.#change.announce();
+  }
+
+  async #run(): Promise<void> {
+    const { endpoints } = this.#client;
+    for (let attempt = 0; ; attempt++) {
+      while (this.#open === 0 && !this.stopped.aborted) await this.#change.wait();
+      if (this.stopped.aborted) return;
+      const failure = await this.#stream(endpoints[attempt % endpoints.length] as string);
+      if (failure !== undefined) await this.#patience.pause(failure);
+    }
+  }
+
+  /** Uses one stream until it ends. Returns a failure after which another stream may succeed. */
+  async #stream(endpoint: string): Promise<CallFailure | undefined> {
+    const node = new ExportNode(this.#client, endpoint);
+    const sent = new Map<number, Write>();
+    const retries: Write[] = [];
+    const ended = new AbortController();
+    const signal = AbortSignal.any([this.stopped, ended.signal]);
+    try {
+      for await (const { results } of node.pipeline(this.#messages(sent, signal), signal)) {
+        let failure: CallFailure | undefined;
+        for (const result of results) {
+          const write = sent.get(result.id) as Write;
+          sent.delete(result.id);
+          const failed = this.#handle(write, result, endpoint);
+          if (failed === undefined) continue;
+          retries.push(write);
+          if (failure === undefined || !this.#isTransient(failed)) failure = failed;
+        }
+        if (failure !== undefined && (!this.#isTransient(failure) || failure.reason === 'STORAGE_FAILED'))
+          throw failure;
+        if (failure !== undefined) await this.#patience.pause(failure);
+        this.#ready.push(...retries.splice(0));
+        this.#change.announce();
+      }
+      return undefined;
+    } catch (error) {
+      if (this.stopped.aborted) return undefined;
+      if (error instanceof CallFailure && this.#isTransient(error)) return error;
+      throw error;
+    } finally {
+      ended.abort();
+      node.close();
+      for (const write of sent.values()) if (!write.isReading) this.#doubt(write);
+      this.#ready.push(...sent.values(), ...retries);
+      this.#change.announce();
+    }
+  }
+
+  async *#messages(sent: Map<number, Write>, signal: AbortSignal): AsyncGenerator<PipelineRequest, void> {
+    while (!signal.aborted) {
+      const operations: Operation[] = [];
+      let bytes = 0;
+      for (const write of this.#ready) {
+        if (operations.length === messageOperationsMax || bytes >= messageBytes) break;
+        const id = this.#nextId++;
+        sent.set(id, write);
+        operations.push({ id, op: this.#operationOf(write), timeout: undefined });
+        const { key, data, metadata } = write.entry;
+        bytes += key.length + data.length + (metadata === undefined ? 0 : JSON.stringify(metadata).length);
+      }
+      this.#ready.splice(0, operations.length);
+      if (operations.length > 0) yield { operations };
+      else await this.#change.wait();
+    }
+  }
+
+  #operationOf({ entry, requestId, isInDoubt, context, isReading }: Write): Operation['op'] {
+    const { bucket, blind, ttlMs } = this.#target;
+    const { group, data, contentType, metadata = {}, expiresMs } = entry;
+    const key: Key =
+      group === undefined ? { bucket, key: entry.key } : { bucket, key: noBytes, group, groupKey: entry.key };
+    if (isReading) return { $case: 'get', value: { key, options: readAll } };
+    let expiry: PutRequest['expiry'];
+    if (expiresMs !== undefined) expiry = { $case: 'expireTime', value: secondsOf(expiresMs) };
+    else if (ttlMs !== undefined) expiry = { $case: 'ttl', value: secondsOf(ttlMs) };
+    const value: PutRequest = {
+      key,
+      value: { data, contentType, metadata },
+      causality:
+        context === undefined ? { $case: 'blind', value: blind } : { $case: 'context', value: context },
+      expiry,
+      options: requestId && { ...defaultOptions, requestId, ...(isInDoubt && { retry: true }) },
+    };
+    return { $case: 'put', value };
+  }
+
+  /** Returns the failure of a write that hasn't ended. */
+  #handle(write: Write, { status, result }: OperationResult, endpoint: string): CallFailure | undefined {
+    if (status === undefined || status.code === 0) {
+      if (result?.$case === 'get')
+        this.#afterRead(write, result.value.context, result.value.report?.achieved);
+      else this.#end(write, 'written');
+      return undefined;
+    }
+    const failure = itemFailure(status, endpoint);
+    if (write.isReading && failure.code === 'PERMISSION_DENIED') this.#afterRead(write, undefined, undefined);
+    else if (failure.reason === 'KEY_EXISTS') this.#end(write, 'kept');
+    else if (concernsOneKey(failure)) this.#end(write, write.isInDoubt ? failure.afterUnknown() : failure);
+    else {
+      if (failure.outcome === 'unknown') this.#doubt(write);
+      return failure;
+    }
+    return undefined;
+  }
+
+  #afterRead(write: Write, context: Uint8Array | undefined, level: ConsistencyLevel | undefined): void {
+    if (level !== ConsistencyLevel.CONSISTENCY_LEVEL_ALL) this.possibleSiblings++;
+    write.context = context;
+    write.isReading = false;
+    this.#ready.push(write);
+  }
+
+  #doubt(write: Write): void {
+    if (!write.isInDoubt) this.#inDoubt++;
+    write.isInDoubt = true;
+    write.isReading = write.requestId === undefined;
+  }
+
+  #end(write: Write, outcome: WriteOutcome): void {
+    this.#open--;
+    this.#openBytes -= write.entry.data.length;
+    if (write.isInDoubt) this.#inDoubt--;
+    if (write.next === undefined) this.#lastOfKey.delete(write.name);
+    else this.#ready.push(write.next);
+    this.#patience.renew();
+    write.onEnd(outcome);
+  }
+
+  #isTransient(failure: CallFailure): boolean {
+    return isPassing(failure) || isOutdated(failure, this.#target.mapNumber);
+  }
+}
+
+const defaultOptions = WriteOptions.create();
+
+/** Whether other keys can still be written. A full bucket, by contrast, rejects all of them. */
+function concernsOneKey({ reason, detail }: CallFailure): boolean {
+  if (reason === 'TOO_LARGE') return detail !== undefined && detail.field !== '';
+  return ['INVALID_REQUEST', 'TYPE_MISMATCH', 'TOO_MANY_SIBLINGS', 'REQUEST_FORGOTTEN'].includes(reason);
+}
+
+function secondsOf(ms: number): { seconds: number; nanos: number } {
+  return { seconds: Math.floor(ms / 1000), nanos: Math.round((ms % 1000) * 1e6) };
+}
+
+let randomPool: Buffer = Buffer.alloc(0);
+
+/** Draws random bytes for many IDs at once, because each call costs more than parsing a row. */
+function newRequestId(): Uint8Array {
+  if (randomPool.length === 0) randomPool = randomBytes(16 * 1024);
+  const id = randomPool.subarray(0, 16);
+  randomPool = randomPool.subarray(16);
+  return id;
+}

@@ -1,0 +1,145 @@
+/** Reads a file or standard input as a stream of text: decompresses it, detects its encoding, and decodes it strictly. */
+
+import { createReadStream } from 'node:fs';
+import { stat } from 'node:fs/promises';
+import type { Readable } from 'node:stream';
+import { encodingOf } from '../../config/text-encoding.ts';
+import { decompressed } from '../export/line-reader.ts';
+import { UsageError } from '../terminal.ts';
+
+/** An input whose beginning has been read, so that its format can be detected without reading it twice. */
+export interface Input {
+  /** The path, or "standard input". */
+  readonly name: string;
+  /** The beginning of the text. */
+  readonly head: string;
+  /** Whether `head` is the entire text. */
+  readonly isComplete: boolean;
+  /** The entire text, including `head`. It can be iterated once, and throws UsageError. */
+  readonly chunks: AsyncIterable<string>;
+  /** How much of the file has been read, from 0 to 1. Undefined for a pipe. */
+  fraction(): number | undefined;
+  close(): void;
+}
+
+/** Format detection sees at least this many characters. */
+const headLength = 64 * 1024;
+const signatureBytes = 8;
+
+/** Files that people mistake for text, by their first bytes in Latin-1. */
+const signatures: readonly (readonly [string, string])[] = [
+  ['PK\x03\x04', 'is an Excel workbook or a ZIP archive. Save it as "CSV UTF-8", or unzip it'],
+  ['\xd0\xcf\x11\xe0', 'is an Excel workbook. Save it as "CSV UTF-8"'],
+  ['PAR1\x15', 'is a Parquet file. Convert it to CSV or JSON Lines'],
+  ['SQLite f', 'is an SQLite database. Export a table with: sqlite3 -header -csv'],
+  ['\x28\xb5\x2f\xfd', 'is compressed with Zstandard. Pipe it through: zstd -dc'],
+  ['\xfd7zXZ', 'is compressed with xz. Pipe it through: xz -dc'],
+  ['BZh91AY', 'is compressed with bzip2. Pipe it through: bzip2 -dc'],
+  ['\xff\xfe\0\0', 'is encoded in UTF-32. Save it as UTF-8'],
+  ['\0\0\xfe\xff', 'is encoded in UTF-32. Save it as UTF-8'],
+];
+
+/** `encoding` applies unless the file starts with a byte order mark. Throws UsageError. */
+export async function openFile(path: string, encoding: string | undefined): Promise<Input> {
+  const { size } = await stat(path).catch((error: unknown) => rethrow(error, path));
+  const stream = createReadStream(path);
+  const input = await openStream(stream, path, encoding);
+  return { ...input, fraction: () => (size > 0 ? Math.min(1, stream.bytesRead / size) : undefined) };
+}
+
+/** Like {@link openFile}, for a pipe. */
+export async function openStream(
+  stream: Readable,
+  name: string,
+  encoding: string | undefined,
+): Promise<Input> {
+  const rest = decode(stream, name, encoding);
+  let head = '';
+  let isComplete = false;
+  while (!isComplete && head.length < headLength) {
+    const { done, value } = await rest.next();
+    isComplete = done === true;
+    head += value ?? '';
+  }
+  async function* chunks(): AsyncGenerator<string, void> {
+    yield head;
+    yield* rest;
+  }
+  return {
+    name,
+    head,
+    isComplete,
+    chunks: chunks(),
+    fraction: () => undefined,
+    close: () => stream.destroy(),
+  };
+}
+
+async function* decode(
+  stream: Readable,
+  name: string,
+  chosen: string | undefined,
+): AsyncGenerator<string, void> {
+  let decoder: InstanceType<typeof TextDecoder> | undefined;
+  let start = Buffer.alloc(0);
+  let line = 1;
+  const text = (bytes: Buffer, isLast: boolean): string => {
+    decoder ??= decoderFor(bytes, name, chosen);
+    try {
+      const decoded = decoder.decode(bytes, { stream: !isLast });
+      line += countLineBreaks(decoded);
+      return decoded;
+    } catch (cause) {
+      // The search starts at 3 because the chunk may begin with the last bytes of a valid character.
+      const lenient = new TextDecoder(decoder.encoding).decode(bytes);
+      line += countLineBreaks(lenient.slice(0, Math.max(0, lenient.indexOf('\ufffd', 3))));
+      throw new UsageError(
+        `${name}, line ${line}: the text is not valid ${decoder.encoding.toUpperCase()}. Name the file's encoding, such as --encoding windows-1252 for a CSV file from Excel in Western Europe or the Americas, or save it as UTF-8`,
+        { cause },
+      );
+    }
+  };
+  try {
+    for await (const chunk of await decompressed(stream)) {
+      if (decoder === undefined) start = Buffer.concat([start, chunk]);
+      if (decoder !== undefined) yield text(chunk, false);
+      else if (start.length >= signatureBytes) yield text(start, false);
+    }
+    yield text(decoder === undefined ? start : Buffer.alloc(0), true);
+  } catch (error) {
+    stream.destroy();
+    rethrow(error, name);
+  }
+}
+
+function decoderFor(
+  start: Buffer,
+  name: string,
+  chosen: string | undefined,
+): InstanceType<typeof TextDecoder> {
+  const first = start.toString('latin1', 0, signatureBytes);
+  const problem = signatures.find(([signature]) => first.startsWith(signature))?.[1];
+  if (problem !== undefined) throw new UsageError(`${name} ${problem}`);
+  const hasMark = /^(\xef\xbb\xbf|\xff\xfe|\xfe\xff)/.test(first);
+  return new TextDecoder(hasMark ? encodingOf(start) : (chosen ?? encodingOf(start)), { fatal: true });
+}
+
+function rethrow(error: unknown, name: string): never {
+  const { code, message } = error as NodeJS.ErrnoException;
+  if (code === undefined) throw error;
+  throw new UsageError(`${name} cannot be read: ${message}`, { cause: error });
+}
+
+/** Counts line feeds, or carriage returns if the text has no line feed. */
+export function countLineBreaks(text: string): number {
+  const lineBreak = text.includes('\n') || text.endsWith('\r') ? '\n' : '\r';
+  let count = 0;
+  for (let at = text.indexOf(lineBreak); at >= 0; at = text.indexOf(lineBreak, at + 1)) count++;
+  return count;
+}
+
+/** The character that ends the lines of a text: a line feed (also for CRLF), or the carriage return of classic Mac OS. */
+export function lineBreakOf(head: string): '\n' | '\r' {
+  // Excel for Mac ends rows with CR, but writes LF inside quoted cells.
+  return /^[^\n]*\r[^\r\n]/.test(head) && !/^[^\n]*\r\n/.test(head) ? '\r' : '\n';
+}

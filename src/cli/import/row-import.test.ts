@@ -1,0 +1,204 @@
+/** What each input format turns into, without a cluster. */
+
+import { Readable } from 'node:stream';
+import { gzipSync } from 'node:zlib';
+import { expect, test } from 'vitest';
+import { decodeText } from '../bytes-text.ts';
+import type { Format, ReadOptions } from './input-format.ts';
+import { openStream } from './input-text.ts';
+import { RowImport } from './row-import.ts';
+import { keyNamesOf, type MappingOptions } from './row-mapping.ts';
+
+type Options = MappingOptions &
+  Partial<ReadOptions> & {
+    readonly format?: Format;
+    readonly encoding?: string;
+    readonly chunkBytes?: number;
+  };
+
+/** The entries as `key=value`, and the bad rows and notes as they are reported. */
+async function read(
+  content: string | Buffer,
+  options: Options = {},
+): Promise<{ entries: string[]; bad: string[]; notes: string[]; duplicates: number }> {
+  const bytes = Buffer.from(content);
+  const { chunkBytes = 3 } = options;
+  const chunks = Array.from({ length: Math.ceil(bytes.length / chunkBytes) }, (_, at) =>
+    bytes.subarray(at * chunkBytes, (at + 1) * chunkBytes),
+  );
+  const seen = { entries: [] as string[], bad: [] as string[], notes: [] as string[] };
+  const text = (data: Buffer): string => decodeText(data) ?? `0x${data.toString('hex')}`;
+  const defaults = { delimiter: undefined, headerLine: undefined, rowsFrom: undefined, hasQuotes: true };
+  const run = new RowImport(undefined, {
+    format: options.format,
+    read: { ...defaults, keyNames: keyNamesOf(options), ...options },
+    mapping: options,
+    valueBytesMax: 200,
+    skip: 0,
+    signal: new AbortController().signal,
+    note: (note) => seen.notes.push(note),
+    onBadRow: (problem) => seen.bad.push(problem),
+    onPreview: ({ group, key, data }) =>
+      seen.entries.push(`${group ? `${group}/` : ''}${text(key)}=${text(data)}`),
+    onProgress: () => {},
+  });
+  await run.read(await openStream(Readable.from(chunks), 'f', options.encoding));
+  return { ...seen, duplicates: run.totals.duplicates };
+}
+
+const csv = 'id,name,n\n007,"Müller, ""Ann"" €",12345678901234567890\n8,Ben,\n';
+const csvEntries = [
+  '007={"id":"007","name":"Müller, \\"Ann\\" €","n":"12345678901234567890"}',
+  '8={"id":"8","name":"Ben","n":""}',
+];
+const delimited = (delimiter: string): string => csv.replace(/,(?! )/g, delimiter);
+
+test.each<[string, string | Buffer, Options?]>([
+  ['plain', csv],
+  ['no final line break', csv.trimEnd()],
+  ['BOM and CRLF', `\ufeff${csv.replaceAll('\n', '\r\n')}`],
+  ['mixed line endings', csv.replace('\n', '\r\n')],
+  ['CR', csv.replaceAll('\n', '\r')],
+  ['UTF-16 and tabs', Buffer.from(`\ufeff${delimited('\t').replaceAll('\n', '\r\n')}`, 'utf16le')],
+  ['UTF-16BE without a BOM', Buffer.from(csv, 'utf16le').swap16()],
+  ['Windows-1252', Buffer.from(csv.replace('€', '\x80'), 'latin1'), { encoding: 'windows-1252' }],
+  ['semicolons', delimited(';')],
+  ['a sep= line', `sep=^\r\n${delimited('^')}`],
+  [
+    'a #TYPE line',
+    `#TYPE System.Management.Automation.PSCustomObject\n${csv.replace('id,name,n', '"id","name","n"')}`,
+  ],
+  ['a title and empty rows', `Customers, May;;\n;;\n\n${delimited(';')};;\n\n`],
+  ['empty margin columns', csv.replace(/^(.+)$/gm, ',$1,,')],
+  ['spaces in the header', csv.replace('id,name,n', ' id, name, n ')],
+  ['gzip', gzipSync(csv)],
+])('CSV with %s', async (_, content, options) => {
+  expect(await read(content, options)).toMatchObject({ entries: csvEntries, bad: [] });
+});
+
+const json = '{"id":9007199254740993,"v":{"x":1.10,"s":"a \\" ]}\\\\"}}';
+const jsonEntries = [`9007199254740993=${json}`, 'b={"id":"b"}'];
+const pretty = (text: string): string => text.replaceAll('{"', '{\r\n  "').replaceAll('":', '": ');
+
+test.each<[string, string, Options?]>([
+  ['JSON Lines', `${json}\n\n{"id": "b"}`],
+  ['an array', `[${json},{"id":"b"}]`],
+  ['an indented array', `[\r\n${pretty(json)},\r\n{"id":"b"}\r\n]\r\n`],
+  ['indented objects in sequence', `${pretty(json)}\n${pretty('{"id":"b"}')}\n`],
+  ['an array in an object', `{"n":2,"data":[${json},{"id":"b"}],"next":null}`, { rowsFrom: 'data' }],
+])('%s keeps every digit', async (_, content, options) => {
+  expect(await read(content, options)).toMatchObject({ entries: jsonEntries, bad: [] });
+});
+
+test.each<[string, Options, string[]]>([
+  ['Key,Value\na,1\nb,\n', {}, ['a=1', 'b=']],
+  ['key,value,note\na,1,x\n', {}, ['a={"key":"a","value":"1","note":"x"}']],
+  ['key,value\na,1\n', { wholeRow: true }, ['a={"key":"a","value":"1"}']],
+  ['a,1\nb,2\n', { headerLine: 0 }, ['a=1', 'b=2']],
+  ['a\t"x" y\nb\t{"c":1}\n', { headerLine: 0, hasQuotes: false }, ['a="x" y', 'b={"c":1}']],
+  ['t,u,v\nx,y,z\n', { keyTemplate: 'k:{t}:{U}', valueField: 'v' }, ['k:x:y=z']],
+  ['t,u,v\nx,y,z\n', { groupField: 't', keyField: 'u', valueField: 'v' }, ['x/y=z']],
+  ['{"a":"1","b":{"c": 1e400},"d":null}', {}, ['a=1', 'b={"c":1e400}', 'd=null']],
+  ['{"a":{"v":1}}', { keyTemplate: 'u:{key}', valueField: 'v' }, ['u:a=1']],
+  ['{"key":"a","value":"1"}', {}, ['a=1']],
+  [
+    '{"key":"a","value":[1]}\n{"keyBase64":"/w==","group":"g","valueBase64":"AP8="}',
+    {},
+    ['a=[1]', 'g/0xff=0x00ff'],
+  ],
+  ['[["a",1],["b",2]]', {}, ['a=1', 'b=2']],
+  ['[{"_id":{"$oid":"5f"},"v":1}]', { keyField: '_id.$oid', valueField: 'v' }, ['5f=1']],
+])('the key and value of %j with %j', async (content, options, entries) => {
+  expect(await read(content, options)).toMatchObject({ entries, bad: [] });
+});
+
+test('the output of etcdctl 3.4', async () => {
+  const { entries, notes } = await read(
+    '{"header":{"cluster_id":14841639068965178418,"member_id":10276657743932975437,"revision":6,"raft_term":2},"kvs":[{"key":"L2Jpbg==","create_revision":4,"mod_revision":4,"version":1,"value":"AP8B"},{"key":"L2NvbmZpZy9lbXB0eQ==","create_revision":3,"mod_revision":3,"version":1},{"key":"L2xlYXNl","create_revision":5,"mod_revision":5,"version":1,"value":"aGVsZA==","lease":7587899826631417098}],"more":true,"count":5}\n',
+  );
+  expect(entries).toEqual(['/bin=0x00ff01', '/config/empty=', '/lease=held']);
+  expect(notes.join('\n')).toMatch(/only 3 of 5 keys.*\n.*leases are not imported/);
+});
+
+test('DynamoDB exports and scans', async () => {
+  const item =
+    '{"id":{"N":"12345678901234567890123456789012345678"},"b":{"B":"AP8="},"m":{"M":{"l":{"L":[{"NULL":true},{"BOOL":false}]}}},"s":{"SS":["x"]},"n":{"NS":["1.5"]}}';
+  const id = '12345678901234567890123456789012345678';
+  const entry = `${id}={"id":${id},"b":"AP8=","m":{"l":[null,false]},"s":["x"],"n":[1.5]}`;
+  const exported = await read(gzipSync(`{"Item":${item}}\n{"Item":{"id":{"X":1}}}\n`));
+  expect(exported).toMatchObject({
+    entries: [entry],
+    bad: ['f, line 2: invalid DynamoDB attribute: {"X":1}'],
+  });
+  const scanned = pretty(`{"Items":[${item}],"Count":1,"ScannedCount":1,"NextToken":"abc"}`);
+  expect(await read(scanned)).toMatchObject({
+    entries: [entry],
+    notes: expect.arrayContaining([expect.stringContaining('only one page')]),
+  });
+  expect((await read(scanned, { valueField: 'b' })).entries).toEqual([`${id}=0x00ff`]);
+});
+
+test('bad rows are reported with the line where they start, and the other rows are read', async () => {
+  const rows = [
+    'key,value',
+    'a,"1',
+    '2"',
+    '',
+    'b,1,2',
+    ',3',
+    'c',
+    `d,${'x'.repeat(201)}`,
+    'e,"5" disk"',
+    'a,6',
+  ];
+  expect(await read(rows.join('\r\n'))).toMatchObject({
+    entries: ['a=1\r\n2', 'a=6'],
+    duplicates: 1,
+    bad: [
+      'f, line 5: expected 2 columns, but found 3',
+      'f, line 6: the key field "key" is empty',
+      'f, line 7: expected 2 columns, but found 1',
+      'f, line 8: the value has 201 bytes, but the limit is 200',
+      expect.stringContaining('f, line 9: a quoted cell is not closed properly.'),
+    ],
+  });
+  const lines = [
+    '{"key":"a","value":1}',
+    '{"key":"b",',
+    '',
+    '{"value":1}',
+    '{"key":"c","value":1,"x":2}',
+    '7',
+  ];
+  expect((await read(lines.join('\n'))).bad).toEqual([
+    expect.stringContaining('f, line 2: invalid JSON'),
+    'f, line 4: the field "key" is missing',
+    expect.stringContaining('f, line 5: the field "x" would be lost'),
+    'f, line 6: expected a JSON object, but found 7',
+  ]);
+});
+
+test.each([
+  ['CSV', 'key,value\r\n', (n: number) => `${n},"ü\r\n${n}"\r\n`, 'x'],
+  ['a JSON array', '[\r\n', (n: number) => `{"key":${n},\r\n"value":"ü\\r\\n${n}"},\r\n`, '{"key":oops}]'],
+])('%s that is longer than the detection sample is read across chunks', async (_, start, row, end) => {
+  const numbers = Array.from({ length: 6000 }, (__, n) => n);
+  const { entries, bad } = await read(start + numbers.map(row).join('') + end, { chunkBytes: 61 });
+  expect(entries).toEqual(numbers.map((n) => `${n}=ü\r\n${n}`));
+  expect(bad).toEqual([expect.stringContaining('f, line 12002: ')]);
+});
+
+test.each<[string | Buffer, string]>([
+  ['a,1\nb,2\n', 'Line 1 has "a", "1". Choose the key column with --key-field NAME, or use --no-header'],
+  ['a,1\nb,2\nc,3\nid,4\ne,5\n', 'line 4 looks like a header, but the lines above it look like data'],
+  ['id,a,a\n1,2,3\n', 'two columns named "a"'],
+  [Buffer.from('id,name\n1,a\n2,M\xfcller\n', 'latin1'), 'f, line 3: the text is not valid UTF-8'],
+  ['PK\x03\x04\x14\x00\x06\x00', 'is an Excel workbook'],
+  ['[{"name":"a"}]', 'The fields are "name". Choose the key with --key-field'],
+  ['{"id":1,"name":"a"}', 'Use --format jsonl to import it as one row'],
+  ['{"total":1,"users":[{"id":1}]}', 'Use --rows-from "users"'],
+  ['[{"id":1},\n{"id":2}', 'f, line 2: invalid JSON: expected , or ] but the input ends here'],
+  ['{"Metadata":{},"Keys":{},"NewImage":{}}', 'incremental DynamoDB export'],
+])('%j is rejected with its cause', async (content, message) => {
+  await expect(read(content)).rejects.toThrow(message);
+});

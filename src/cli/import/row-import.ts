@@ -1,0 +1,147 @@
+/** Imports rows from files: reads them, maps them to keys and values, writes them, and counts what happened. */
+
+import { grouped } from '../../core/coordinator/failure.ts';
+import { UsageError } from '../terminal.ts';
+import type { BulkWriter, WriteOutcome } from './bulk-writer.ts';
+import {
+  detectFormat,
+  FORMAT_NAMES,
+  type Format,
+  isKindredExport,
+  type ReadOptions,
+  readRows,
+} from './input-format.ts';
+import type { Input } from './input-text.ts';
+import type { BadRow, Note } from './row.ts';
+import { type Entry, keyText, type MappingOptions, RowMapping } from './row-mapping.ts';
+import { SeenKeys } from './seen-keys.ts';
+
+export interface RowTotals {
+  /** Rows that were written. In a dry run: rows that would be sent. */
+  imported: number;
+  /** Rows whose key already had a value that wasn't replaced. */
+  kept: number;
+  /** Rows whose key an earlier row had. */
+  duplicates: number;
+  failed: number;
+  /** How many rows from the start of the input need no further work, including skipped and failed ones. */
+  done: number;
+}
+
+export interface RowImportOptions {
+  readonly format: Format | undefined;
+  readonly read: ReadOptions;
+  readonly mapping: MappingOptions;
+  readonly valueBytesMax: number;
+  readonly skip: number;
+  /** Stops reading. */
+  readonly signal: AbortSignal;
+  readonly note: Note;
+  /** Receives `file, line 7: problem`. */
+  readonly onBadRow: (text: string) => void;
+  /** Receives the entries of a dry run. */
+  readonly onPreview: (entry: Entry) => void;
+  readonly onProgress: (input: Input) => void;
+}
+
+export class RowImport {
+  readonly totals: RowTotals = { imported: 0, kept: 0, duplicates: 0, failed: 0, done: 0 };
+  /** Where the first duplicate is. */
+  firstDuplicate: string | undefined;
+  readonly seen: SeenKeys = new SeenKeys();
+  readonly #writer: BulkWriter | undefined;
+  readonly #options: RowImportOptions;
+  /** The numbers of the rows that are being written, in ascending order. */
+  readonly #open = new Set<number>();
+  #rows = 0;
+  #described = '';
+
+  /** Without a writer, this is a dry run. */
+  constructor(writer: BulkWriter | undefined, options: RowImportOptions) {
+    this.#writer = writer;
+    this.#options = options;
+  }
+
+  /** Updates `totals.done`. */
+  updateDone(): void {
+    const [firstOpen = this.#rows] = this.#open;
+    this.totals.done = Math.max(firstOpen, Math.min(this.#options.skip, this.#rows));
+  }
+
+  /** Reads one input to its end, or until the signal is aborted. Some writes may still be in flight. Throws UsageError. */
+  async read(input: Input): Promise<void> {
+    const { read, note, signal, skip, onProgress } = this.#options;
+    // A DynamoDB export includes empty files.
+    if (input.isComplete && input.head.trim() === '') return;
+    if (isKindredExport(input.head))
+      throw new UsageError(
+        `${input.name} holds the full records of "kindred export". Import it separately, without options for rows`,
+      );
+    const format = this.#options.format ?? detectFormat(input, read);
+    let mapping: RowMapping | undefined;
+    for await (const rows of await readRows(input, format, read, note)) {
+      for (const row of rows) {
+        if (this.#writer?.isFull === true) {
+          await this.#writer.flush();
+          onProgress(input);
+        }
+        if (signal.aborted) return;
+        if (!('problem' in row) && mapping === undefined) {
+          mapping = new RowMapping(row, this.#options.mapping, input.name, this.#options.valueBytesMax);
+          // The fields of etcd's entries are fixed, so their names would tell the user nothing.
+          this.#describe(
+            input,
+            `${FORMAT_NAMES[format]}${format === 'etcd' ? '' : `; ${mapping.description}`}`,
+          );
+        }
+        if (this.#rows++ < skip) continue;
+        const entry = 'problem' in row ? row : (mapping as RowMapping).entryOf(row);
+        if ('problem' in entry) this.#reject(input, entry);
+        else this.#write(input, entry, this.#rows - 1);
+      }
+      await this.#writer?.flush();
+      onProgress(input);
+    }
+  }
+
+  #describe({ name }: Input, description: string): void {
+    if (description !== this.#described) this.#options.note(`${name}: ${description}`);
+    this.#described = description;
+  }
+
+  #write(input: Input, entry: Entry, number: number): void {
+    const { group, key, line } = entry;
+    // U+0100 can't occur in Latin-1, so it separates the group from the key unambiguously.
+    const name =
+      group === undefined
+        ? key.toString('latin1')
+        : `${group.toString('latin1')}\u0100${key.toString('latin1')}`;
+    if (this.seen.repeats(name) && this.totals.duplicates++ === 0)
+      this.firstDuplicate = `${keyText(entry)} in ${input.name}, line ${line}`;
+    if (this.#writer === undefined) {
+      this.totals.imported++;
+      this.#options.onPreview(entry);
+      return;
+    }
+    this.#open.add(number);
+    this.#writer.add(entry, name, (outcome: WriteOutcome) => {
+      this.#open.delete(number);
+      if (outcome === 'written') this.totals.imported++;
+      else if (outcome === 'kept') this.totals.kept++;
+      else {
+        const doubt = outcome.outcome === 'unknown' ? ' (an earlier attempt may have been applied)' : '';
+        this.#reject(input, { line, problem: `${outcome.message}${doubt}` });
+      }
+    });
+  }
+
+  #reject({ name }: Input, { line, problem }: BadRow): void {
+    this.totals.failed++;
+    this.#options.onBadRow(`${name}, line ${line}: ${problem}`);
+  }
+}
+
+/** `1 row`, `1,234 rows`. */
+export function rowsText(count: number): string {
+  return `${grouped(count)} ${count === 1 ? 'row' : 'rows'}`;
+}

@@ -1,0 +1,49 @@
+/** What the readers of all input formats produce. */
+
+/** One field of a row. */
+export interface Field {
+  /** The content of a string or a CSV cell, or the source text of any other JSON value. */
+  readonly text: string;
+  /** `binary`: `text` is base64. `json`: an object or an array. `literal`: a number or a boolean. */
+  readonly type: 'string' | 'binary' | 'json' | 'literal' | 'null';
+}
+
+/** A CSV row, a JSON object, or an entry of an etcd or DynamoDB export. */
+export interface Row {
+  /** The line where the row starts, from 1. */
+  readonly line: number;
+  /** The member name, if the row is a member of one large JSON object. */
+  readonly name?: string;
+  fieldNames(): readonly string[];
+  field(name: string): Field | undefined;
+  /** The entire row as one value. */
+  whole(): Field;
+}
+
+/** A row that can't be imported. The rows after it can. */
+export interface BadRow {
+  readonly line: number;
+  readonly problem: string;
+}
+
+/** Rows in file order, a batch for each chunk of text. Throws UsageError if the rest of the input can't be read. */
+export type RowBatches = AsyncIterable<readonly (Row | BadRow)[]>;
+
+/** Reports something that the user should know but that doesn't prevent the import. */
+export type Note = (text: string) => void;
+
+/** The longest row, in characters. The limit stops a missing quote or bracket from pulling the whole file into memory. */
+export const rowLengthMax: number = 16 * 1024 * 1024;
+
+/** Finds a field name. An exact match wins over one that differs in case or surrounding spaces. */
+export function findName(names: readonly string[], wanted: string): string | undefined {
+  if (names.includes(wanted)) return wanted;
+  const folded = wanted.trim().toLowerCase();
+  return names.find((name) => name.trim().toLowerCase() === folded);
+}
+
+/** `"id", "name"`, for messages. */
+export function namesText(names: readonly string[]): string {
+  const shown = names.slice(0, 12).map((name) => JSON.stringify(name.slice(0, 40)));
+  return [...shown, ...(names.length > shown.length ? ['...'] : [])].join(', ');
+}

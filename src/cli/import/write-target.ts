@@ -1,0 +1,46 @@
+/** Asks the cluster about the target bucket, and decides how an import writes to it. */
+
+import { BucketServiceDefinition, ConflictPolicy } from '../../gen/kindred/v1/bucket.ts';
+import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
+import { BlindWrite } from '../../gen/kindred/v1/types.ts';
+import type { ClusterClient } from '../client.ts';
+import type { WriteTarget } from './bulk-writer.ts';
+
+export interface TargetOptions {
+  readonly bucket: string;
+  /** What happens to a key that already has a value. Default: the bucket's `blind_write` setting. */
+  readonly existing: 'overwrite' | 'keep' | undefined;
+  readonly ttlMs: number | undefined;
+}
+
+/** Throws CallFailure. */
+export async function writeTarget(
+  client: ClusterClient,
+  { bucket: name, existing, ttlMs }: TargetOptions,
+): Promise<WriteTarget & { readonly valueBytesMax: number }> {
+  const [{ bucket }, { topology }] = await client.read(
+    async (node) =>
+      [
+        await node.call(BucketServiceDefinition, 'getBucket', { name }),
+        await node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false }),
+      ] as const,
+  );
+  if (bucket === undefined || topology === undefined) throw new Error('the node sent an empty response');
+  const chosen = { overwrite: BlindWrite.BLIND_WRITE_OVERWRITE, keep: BlindWrite.BLIND_WRITE_REJECT };
+  const blind = existing === undefined ? bucket.defaultBlindWrite : chosen[existing];
+  // Request IDs cost the nodes about a sixth more CPU time. An overwrite can do without them if one replica coordinates all its
+  // attempts: no other replica is then left with a first attempt that the retry's read doesn't see.
+  const hasOneCoordinator = client.endpoints.length === 1 && topology.nodes.length <= bucket.replication;
+  const hasRequestIds =
+    !hasOneCoordinator ||
+    blind !== BlindWrite.BLIND_WRITE_OVERWRITE ||
+    bucket.conflictPolicy === ConflictPolicy.CONFLICT_POLICY_LINEARIZABLE;
+  return {
+    bucket: name,
+    blind,
+    ttlMs,
+    hasRequestIds,
+    mapNumber: topology.epoch,
+    valueBytesMax: bucket.maxValueBytes,
+  };
+}
