@@ -2,7 +2,7 @@
 
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import { connectivityState } from '@grpc/grpc-js';
-import { type Channel, ClientError, createChannel, createClient, Metadata } from 'nice-grpc';
+import { type Channel, ClientError, createChannel, createClient, Metadata, Status } from 'nice-grpc';
 import { codeText } from '../../client-port/status-code.ts';
 import {
   ExportRequest,
@@ -15,8 +15,9 @@ import {
   type PipelineRequest,
   type PipelineResponse,
 } from '../../gen/kindred/v1/kv.ts';
+import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
 import type { ClusterClient } from '../client.ts';
-import { type CallFailure, callFailure } from '../failure.ts';
+import { type CallFailure, callFailure, itemFailure } from '../failure.ts';
 import { credentialsOf } from '../grpc-credentials.ts';
 import { CallError, checkToken } from '../node-connection.ts';
 import { proxyOf } from '../proxy.ts';
@@ -82,7 +83,6 @@ export class ExportNode {
   readonly endpoint: string;
   readonly #access: Pick<ClusterClient, 'tls' | 'token'>;
   readonly #channel: Channel;
-  readonly #metadata: Metadata;
   readonly #connectMs: number;
 
   constructor(
@@ -90,7 +90,7 @@ export class ExportNode {
     endpoint: string,
     { connectMs, keepaliveMs }: ConnectionPatience = usualPatience,
   ) {
-    const { tls, token } = access;
+    const { tls } = access;
     this.endpoint = endpoint;
     this.#access = access;
     this.#connectMs = connectMs;
@@ -102,7 +102,6 @@ export class ExportNode {
       'grpc.keepalive_time_ms': keepaliveMs,
       'grpc.keepalive_timeout_ms': keepaliveMs,
     });
-    this.#metadata = new Metadata(token === undefined ? {} : { authorization: `Bearer ${token}` });
   }
 
   close(): void {
@@ -121,9 +120,10 @@ export class ExportNode {
     messages: AsyncIterable<Uint8Array>,
     signal: AbortSignal,
   ): AsyncGenerator<ImportResponse, void, undefined> {
-    return this.#told(true, signal, (options) =>
+    const responses = this.#told(true, signal, (options) =>
       createClient(definition, this.#channel).import(messages, { ...options, signal }),
     );
+    return this.#untilNewToken(responses, ({ failures }) => failures);
   }
 
   /** Throws CallFailure. */
@@ -131,9 +131,26 @@ export class ExportNode {
     messages: AsyncIterable<PipelineRequest>,
     signal: AbortSignal,
   ): AsyncGenerator<PipelineResponse, void, undefined> {
-    return this.#told(true, signal, (options) =>
+    const responses = this.#told(true, signal, (options) =>
       createClient(pipelineDefinition, this.#channel).pipeline(messages, { ...options, signal }),
     );
+    return this.#untilNewToken(responses, ({ results }) => results);
+  }
+
+  /** When the token expires, the node keeps the stream open and rejects each item. Only a new stream can send the new token. */
+  async *#untilNewToken<Response>(
+    responses: AsyncIterable<Response>,
+    itemsOf: (response: Response) => readonly { readonly status: ItemStatus | undefined }[],
+  ): AsyncGenerator<Response, void, undefined> {
+    const { token } = this.#access;
+    for await (const response of responses) {
+      const rejection = itemsOf(response).find(
+        ({ status }) => status?.code === Status.UNAUTHENTICATED,
+      )?.status;
+      if (rejection !== undefined && this.#access.token !== token)
+        throw Object.assign(itemFailure(rejection, this.endpoint), { hasNewToken: true });
+      yield response;
+    }
   }
 
   async *#told<Answer>(
@@ -149,11 +166,15 @@ export class ExportNode {
     const onTrailer = (trailer: Metadata): void => {
       status = trailer.get('grpc-status-details-bin') as Uint8Array | undefined;
     };
+    const { token } = this.#access;
+    const metadata = new Metadata(token === undefined ? {} : { authorization: `Bearer ${token}` });
     try {
-      yield* call({ metadata: this.#metadata, onTrailer });
+      yield* call({ metadata, onTrailer });
     } catch (error) {
       if (!(error instanceof ClientError)) throw error;
-      throw this.#failure(error, status, writes);
+      const failure = this.#failure(error, status, writes);
+      failure.hasNewToken = failure.code === 'UNAUTHENTICATED' && this.#access.token !== token;
+      throw failure;
     }
   }
 

@@ -17,8 +17,8 @@ const passing: ReadonlySet<string> = new Set([
 const lasting: ReadonlySet<string> = new Set(['TOO_LARGE', 'DISK_FULL']);
 
 /** Whether it may help to try again. */
-export function isPassing({ code, reason }: Pick<CallFailure, 'code' | 'reason'>): boolean {
-  return passing.has(code) && !lasting.has(reason);
+export function isPassing({ code, reason, hasNewToken }: CallFailure): boolean {
+  return hasNewToken || (passing.has(code) && !lasting.has(reason));
 }
 
 export class Patience {
