@@ -80,6 +80,10 @@ tests:
       - { series: 'kindred_clock_skew_seconds{job="kindred", instance="a", peer="b"}', values: '-3x30' }
       - { series: 'kindred_certificate_days_left{job="kindred", instance="a", certificate="node"}', values: '6x30' }
       - { series: 'kindred_certificate_days_left{job="kindred", instance="a", certificate="authority"}', values: '8x30' }
+      - { series: 'kindred_jwt_keys{job="kindred", instance="a"}', values: '0x30' }
+      - { series: 'kindred_jwt_keys{job="kindred", instance="b"}', values: '2x30' }
+      - { series: 'kindred_jwt_keys_age_seconds{job="kindred", instance="a"}', values: '1000x30' }
+      - { series: 'kindred_jwt_keys_age_seconds{job="kindred", instance="b"}', values: '1000x30' }
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 30m
@@ -96,6 +100,8 @@ tests:
           - { labels: '{alertname="KindredNotCompared", instance="a"}', value: 1 }
           - { labels: '{alertname="KindredClocksDiffer", instance="a"}', value: 1 }
           - { labels: '{alertname="KindredCertificateExpires", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredJwtKeysMissing", instance="a"}', value: 1 }
+          - { labels: '{alertname="KindredJwtKeysStale", instance="b"}', value: 1 }
 
   - name: deletions wait for days
     interval: 4m

@@ -170,3 +170,24 @@ groups:
           description: >-
             Then neither clients nor other nodes accept it ({{ $labels.certificate }}). Make a new one with `kindred certs` and put it in
             place of the old; the node takes it without a restart. Where a program renews certificates of a few days, ask for less here.
+
+      - alert: KindredJwtKeysMissing
+        expr: kindred_jwt_keys == 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has no keys to verify JWTs with."
+          description: >-
+            The node cannot serve clients that send a JWT. Its log and `kindred status` show why it cannot use access.jwt.keys.
+
+      - alert: KindredJwtKeysStale
+        expr: kindred_jwt_keys_age_seconds > 900 and kindred_jwt_keys > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has not loaded the identity provider's keys for {{ $value | humanizeDuration }}."
+          description: >-
+            The node still accepts keys that the provider may have revoked, and cannot verify tokens signed with new keys. Its log shows
+            the reason. Avoid restarting nodes until the provider is reachable, because they keep the keys only in memory.

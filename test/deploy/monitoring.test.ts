@@ -56,6 +56,11 @@ test.each([...alerts.map(({ alert, expr }) => [alert, expr] as const), ...querie
   },
 );
 
+test('no query selects a histogram bucket by an integer, which Prometheus 3 stores as "1.0"', () => {
+  const all = [...alerts.map(({ expr }) => expr), ...queries.map(([, expr]) => expr)];
+  expect(all.filter((expr) => /\ble!?="\d+"/.test(expr))).toEqual([]);
+});
+
 test.each(alerts)('$alert says how urgent it is and what to do', (alert) => {
   expect(alert.for).toMatch(/^\d+[md]$/);
   expect(['critical', 'warning']).toContain(alert.labels.severity);
