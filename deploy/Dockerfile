@@ -1,5 +1,5 @@
 # An image of Kindred. Build it in the root of a checkout:
-#   docker build -f deploy/Dockerfile -t kindred:0.1.0 .
+#   docker build -f deploy/Dockerfile -t kindred:0.3.0 .
 
 FROM node:24-trixie-slim AS package
 WORKDIR /checkout

@@ -2,7 +2,7 @@ apiVersion: v2
 name: kindred
 description: A Dynamo-style key-value store for gRPC
 type: application
-version: 0.1.0
-appVersion: 0.1.0
+version: 0.3.0
+appVersion: 0.3.0
 # For the pause before a pod stops.
 kubeVersion: '>=1.30.0-0'

@@ -9,13 +9,16 @@ imagePullSecrets: []
 # Nodes that the cluster begins with. The number and the zones cannot change once there are data.
 nodes: 3
 
-# Nodes that join the running cluster. They own nothing until you add them (docs/operating/growing.md), and you remove them from the
-# cluster before you lower the number. They need a StatefulSet of their own.
+# Nodes that join the running cluster. They store nothing until you add them, and you must remove them from the cluster before you
+# lower this number. See docs/operating/deploying.md.
 addedNodes: 0
 
 # Values of the label topology.kubernetes.io/zone among which the nodes are divided evenly. Needed when there are more nodes than
-# copies of a key, so that no two copies are in one zone. Then you restart the pods yourself (docs/operating/deploying.md).
+# copies of a key, so that no two copies are in one zone.
 zones: []
+
+# How long all other members must have been ready before the controller restarts the next pod.
+minReadySeconds: 10
 
 # What kindred.yaml says, but for the members, which the chart writes. See docs/operating/configuration.md.
 config:
@@ -30,10 +33,19 @@ config:
 tls:
   secret: ''
 
+# Additional environment variables, volumes and mounts for the nodes, in the syntax of a pod spec. A variable overrides both the
+# same setting in config and a variable of the same name that the chart or the image sets.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
 storage:
   size: 20Gi
   # Default: that of the Kubernetes cluster. It should wait for the first consumer, so that the disk is in the zone of the pod.
   storageClass: ''
+  # By default, the controller deletes the volume claim of an added node after you remove the node from the cluster, so that you can
+  # add the node again. If true, the claim stays, and the node exits with code 3 until you delete the claim and the pod.
+  keepRemoved: false
 
 # A node uses about one core. A limit of CPU time would only make it slower.
 resources:

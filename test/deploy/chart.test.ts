@@ -15,12 +15,14 @@ afterAll(() => rmSync(directory, { recursive: true, force: true }));
 interface Manifest {
   readonly kind: string;
   readonly metadata: { readonly name: string };
+  readonly spec?: object;
 }
 interface StatefulSet extends Manifest {
   readonly spec: {
     readonly replicas: number;
     readonly updateStrategy?: { readonly type: string };
     readonly template: {
+      readonly metadata: { readonly annotations: Readonly<Record<string, string>> };
       readonly spec: {
         readonly nodeSelector?: Readonly<Record<string, string>>;
         readonly containers: readonly [
@@ -54,6 +56,10 @@ async function render(...values: readonly string[]): Promise<readonly Manifest[]
   });
 }
 
+function setsOf(manifests: readonly Manifest[]): readonly StatefulSet[] {
+  return manifests.filter(({ kind }) => kind === 'StatefulSet') as StatefulSet[];
+}
+
 /** What each pod would run with, checked by the node itself. */
 async function configurations(manifests: readonly Manifest[]): Promise<readonly PrintedConfig[]> {
   const map = manifests.find(({ kind }) => kind === 'ConfigMap') as Manifest & {
@@ -61,7 +67,7 @@ async function configurations(manifests: readonly Manifest[]): Promise<readonly 
   };
   const file = join(directory, 'kindred.yaml');
   writeFileSync(file, map.data['kindred.yaml'] as string);
-  const sets = manifests.filter(({ kind }) => kind === 'StatefulSet') as StatefulSet[];
+  const sets = setsOf(manifests);
   const pods = sets.flatMap(({ metadata, spec }) =>
     Array.from({ length: spec.replicas }, (_, index) => ({ name: `${metadata.name}-${index}`, spec })),
   );
@@ -119,17 +125,16 @@ test('with a secret, all nodes have the certificate in it', async (context) => {
   }
 });
 
-test('with zones, there is a set for each, bound to it, whose nodes are not restarted by themselves', async (context) => {
+test('each zone has a StatefulSet that is bound to it', async (context) => {
   needProgram('helm', context);
   const manifests = await render('nodes=6', 'zones={eu-1a,eu-1b,eu-1c}');
   const nodes = await configurations(manifests);
   expect(nodes.map(({ node }) => node)).toEqual(nodes[0]?.members.map(({ id }) => id));
   expect(nodes[0]?.members.map(({ id, zone }) => [id, zone])).toContainEqual(['shop-eu-1b-1', 'eu-1b']);
-  const sets = manifests.filter(({ kind }) => kind === 'StatefulSet') as StatefulSet[];
+  const sets = setsOf(manifests);
   for (const { metadata, spec } of sets) {
     const zone = metadata.name.replace('shop-', '');
     expect(spec.template.spec.nodeSelector).toEqual({ 'topology.kubernetes.io/zone': zone });
-    expect(spec.updateStrategy).toEqual({ type: 'OnDelete' });
   }
   const uneven = await runCommand('helm', [
     'template',
@@ -145,23 +150,80 @@ test('with zones, there is a set for each, bound to it, whose nodes are not rest
   expect(uneven.output).toContain('4 nodes cannot be divided evenly among 3 zones');
 });
 
-test('added nodes are in sets of their own, wait for the first one, and change nothing for the others', async (context) => {
+test('added nodes are in sets of their own, join through the initial nodes, and change nothing for the others', async (context) => {
   needProgram('helm', context);
   const before = await render('nodes=3', 'zones={eu-1a,eu-1b,eu-1c}');
   const after = await render('nodes=3', 'addedNodes=3', 'zones={eu-1a,eu-1b,eu-1c}');
-  for (const manifest of before) expect(after).toContainEqual(manifest);
+  for (const { spec } of setsOf(before)) expect(setsOf(after).map((set) => set.spec)).toContainEqual(spec);
   const nodes = await configurations(after);
   const host = (name: string): string => `${name}.shop-peers.stores.svc`;
   expect(nodes.map(({ node, join }) => [node, join.length])).toEqual([
     ['shop-eu-1a-0', 0],
-    ['shop-added-eu-1a-0', 1],
+    ['shop-added-eu-1a-0', 3],
     ['shop-eu-1b-0', 0],
-    ['shop-added-eu-1b-0', 1],
+    ['shop-added-eu-1b-0', 3],
     ['shop-eu-1c-0', 0],
-    ['shop-added-eu-1c-0', 1],
+    ['shop-added-eu-1c-0', 3],
   ]);
   expect(nodes[1]).toMatchObject({
-    join: [{ host: host('shop-eu-1a-0'), peer_port: 7500 }],
+    join: ['a', 'b', 'c'].map((zone) => ({ host: host(`shop-eu-1${zone}-0`), peer_port: 7500 })),
     members: [{ id: 'shop-added-eu-1a-0', host: host('shop-added-eu-1a-0'), zone: 'eu-1a' }],
   });
+});
+
+test('Kubernetes never restarts pods for an update, because it would restart several at once', async (context) => {
+  needProgram('helm', context);
+  const sets = setsOf(await render('addedNodes=1'));
+  expect(sets.map(({ spec }) => spec.updateStrategy?.type)).toEqual(['OnDelete', 'OnDelete']);
+});
+
+test('any zone name gives valid pod names, and the nodes keep the original name as their zone', async (context) => {
+  needProgram('helm', context);
+  const nodes = await configurations(await render('addedNodes=3', 'zones={PHX-AD-1,rack_b,eu.c}'));
+  expect(nodes[0]?.members.map(({ id, zone }) => [id, zone])).toEqual([
+    ['shop-eu-c-0', 'eu.c'],
+    ['shop-phx-ad-1-0', 'PHX-AD-1'],
+    ['shop-rack-b-0', 'rack_b'],
+  ]);
+  expect(nodes[1]?.members).toMatchObject([{ id: 'shop-added-phx-ad-1-0', zone: 'PHX-AD-1' }]);
+  await expect(render('zones={a,A,b}')).rejects.toThrow('two zones would share the StatefulSet shop-a');
+  await expect(render(`zones={${'z'.repeat(48)}}`)).rejects.toThrow('Use a shorter release name');
+});
+
+test.for([
+  [[], undefined, 'kubernetes.io/h2c'],
+  [['tls.secret=shop-tls'], 'https', 'https'],
+  [['tls.secret=shop-tls', 'config.tls.metrics=off'], undefined, 'https'],
+  [['tls.secret=shop-tls', 'config.tls.clients=optional'], undefined, 'kubernetes.io/h2c'],
+  [['config.tls.certificate=/mounted/tls.crt'], 'https', 'https'],
+] as const)(
+  'with %j, Prometheus gets the scheme %s and gateways get %s',
+  async ([values, scheme, appProtocol], context) => {
+    needProgram('helm', context);
+    const manifests = await render(...values);
+    expect(setsOf(manifests)[0]?.spec.template.metadata.annotations['prometheus.io/scheme']).toBe(scheme);
+    expect(manifests.find(({ kind }) => kind === 'Service')?.spec).toMatchObject({
+      ports: [{ appProtocol }],
+    });
+  },
+);
+
+test('the listen address, extra variables and extra volumes reach the nodes', async (context) => {
+  needProgram('helm', context);
+  const manifests = await render(
+    'config.listen.host=::',
+    'tls.secret=shop-tls',
+    'extraEnv[0].name=KINDRED_TLS_CA,extraEnv[0].value=/etc/trust/bundle.pem',
+    'extraVolumes[0].name=trust,extraVolumes[0].configMap.name=trust',
+    'extraVolumeMounts[0].name=trust,extraVolumeMounts[0].mountPath=/etc/trust',
+  );
+  const [node] = await configurations(manifests);
+  expect(node).toMatchObject({ listen: { host: '::' }, tls: { ca: '/etc/trust/bundle.pem' } });
+  const pod = setsOf(manifests)[0]?.spec.template.spec;
+  expect(pod).toMatchObject({
+    volumes: expect.arrayContaining([{ name: 'trust', configMap: { name: 'trust' } }]),
+    containers: [{ volumeMounts: expect.arrayContaining([{ name: 'trust', mountPath: '/etc/trust' }]) }],
+  });
+  // Server-side apply rejects a variable that appears twice.
+  expect(pod?.containers[0].env.filter(({ name }) => name === 'KINDRED_TLS_CA')).toHaveLength(1);
 });

@@ -38,29 +38,112 @@ members:
 {{- end }}
 {{- end }}
 
-{{/* The name of the StatefulSet of a zone. */}}
+{{/* The name of a StatefulSet. Zone names may contain characters that the names of Kubernetes objects may not. */}}
 {{- define "kindred.set" -}}
 {{- $root := first . }}
-{{- trimSuffix "-" (printf "%s-%s" $root.Release.Name (last .)) }}
+{{- $suffix := regexReplaceAll "[^a-z0-9-]" (lower (last .)) "-" }}
+{{- trimSuffix "-" (printf "%s-%s" $root.Release.Name $suffix) }}
 {{- end }}
 
-{{/* All StatefulSets: in each zone one of the first nodes, and one of those that join. */}}
+{{/* All StatefulSets. Each zone has one for the initial nodes and one for the added nodes. */}}
 {{- define "kindred.sets" -}}
 {{- $zones := include "kindred.zones" . | fromJsonArray }}
 {{- $sets := list }}
+{{- $names := list }}
 {{- range $zone := $zones }}
-{{- $name := include "kindred.set" (list $ $zone) }}
-{{- $sets = append $sets (dict "zone" $zone "name" $name "nodes" (div $.Values.nodes (len $zones)) "joins" false) }}
-{{- if $.Values.addedNodes }}
-{{- $name = include "kindred.set" (list $ (printf "added-%s" $zone)) }}
-{{- $sets = append $sets (dict "zone" $zone "name" $name "nodes" (div $.Values.addedNodes (len $zones)) "joins" true) }}
+{{- range $joins := list false true }}
+{{- $name := include "kindred.set" (list $ (ternary (printf "added-%s" $zone) $zone $joins)) }}
+{{- $pods := list }}
+{{- range $index := until (int (div (ternary $.Values.addedNodes $.Values.nodes $joins) (len $zones))) }}
+{{- $pods = append $pods (printf "%s-%d" $name $index) }}
+{{- end }}
+{{- if $pods }}
+{{- if has $name $names }}
+{{- fail (printf "two zones would share the StatefulSet %s. Zone names must differ in more than case and punctuation" $name) }}
+{{- end }}
+{{- if gt (len $name) 52 }}
+{{- fail (printf "Kubernetes can't create pods for the StatefulSet %s, because its name is longer than 52 characters. Use a shorter release name" $name) }}
+{{- end }}
+{{- $names = append $names $name }}
+{{- $sets = append $sets (dict "zone" $zone "name" $name "pods" $pods "joins" $joins) }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- $sets | toJson }}
+{{- end }}
+
+{{/* The names of all pods that run a node. */}}
+{{- define "kindred.pods" -}}
+{{- $pods := list }}
+{{- range $set := include "kindred.sets" . | fromJsonArray }}
+{{- $pods = concat $pods $set.pods }}
+{{- end }}
+{{- $pods | toJson }}
 {{- end }}
 
 {{/* The host by which other nodes reach a pod. */}}
 {{- define "kindred.host" -}}
 {{- $root := first . }}
 {{- printf "%s.%s-peers.%s.svc" (last .) $root.Release.Name $root.Release.Namespace }}
+{{- end }}
+
+{{- define "kindred.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
+{{/* Changes whenever the values, the chart version or the controller change. */}}
+{{- define "kindred.checksum" -}}
+{{- list .Values .Chart.Version .Chart.AppVersion (.Files.Glob "controller/*.ts").AsConfig | toJson | sha256sum }}
+{{- end }}
+
+{{/* The variables of a node, except those that extraEnv replaces. */}}
+{{- define "kindred.variables" -}}
+{{- $variables := dict }}
+{{- /* The image sets this variable, and variables override the configuration file. */}}
+{{- with dig "listen" "host" "" .Values.config }}
+{{- $_ := set $variables "KINDRED_LISTEN_HOST" . }}
+{{- end }}
+{{- if .Values.tls.secret }}
+{{- $_ := set $variables "KINDRED_TLS_CERTIFICATE" "/etc/kindred-tls/tls.crt" }}
+{{- $_ := set $variables "KINDRED_TLS_KEY" "/etc/kindred-tls/tls.key" }}
+{{- $_ := set $variables "KINDRED_TLS_CA" "/etc/kindred-tls/ca.crt" }}
+{{- $_ := set $variables "KINDRED_TLS_NODE_NAME" (include "kindred.host" (list . "{id}")) }}
+{{- end }}
+{{- range .Values.extraEnv }}
+{{- $_ := unset $variables .name }}
+{{- end }}
+{{- $variables | toJson }}
+{{- end }}
+
+{{/* Whether the client port and /metrics reject plaintext. The defaults are those of the node. */}}
+{{- define "kindred.tlsRequired" -}}
+{{- $tls := .Values.config.tls | default dict }}
+{{- $clients := dig "clients" (ternary "off" "required" (empty (or .Values.tls.secret $tls.certificate))) $tls }}
+{{- $metrics := dig "metrics" $clients $tls }}
+{{- dict "clients" (eq (toString $clients) "required") "metrics" (eq (toString $metrics) "required") | toJson }}
+{{- end }}
+
+{{- define "kindred.podSecurity" -}}
+runAsNonRoot: true
+runAsUser: 10001
+runAsGroup: 10001
+fsGroup: 10001
+fsGroupChangePolicy: OnRootMismatch
+seccompProfile:
+  type: RuntimeDefault
+{{- end }}
+
+{{- define "kindred.containerSecurity" -}}
+allowPrivilegeEscalation: false
+readOnlyRootFilesystem: true
+capabilities:
+  drop: [ALL]
+{{- end }}
+
+{{- define "kindred.controllerResources" -}}
+requests:
+  cpu: 10m
+  memory: 128Mi
+limits:
+  memory: 256Mi
 {{- end }}

@@ -1,10 +1,15 @@
-# With three copies, QUORUM goes on while one node is away.
+# With three replicas, QUORUM requests succeed while one member is down.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ .Release.Name }}{{ if .Values.addedNodes }}-members{{ end }}
   labels: {{- include "kindred.labels" . | nindent 4 }}
 spec:
+  {{- if .Values.addedNodes }}
+  # maxUnavailable would count pods that aren't members as down. Instead, the controller sets minAvailable to the number of members
+  # minus one. Until it does, the budget allows no evictions. The name differs because a budget can't have both fields.
+  {{- else }}
   maxUnavailable: 1
+  {{- end }}
   selector:
     matchLabels: {{- include "kindred.selector" . | nindent 6 }}

@@ -10,7 +10,7 @@ spec:
     - name: grpc
       port: 7400
       targetPort: grpc
-      appProtocol: kubernetes.io/h2c
+      appProtocol: {{ ternary "https" "kubernetes.io/h2c" (include "kindred.tlsRequired" . | fromJson).clients }}
 ---
 # Gives each pod a name. Nodes become ready only after they have found each other.
 apiVersion: v1

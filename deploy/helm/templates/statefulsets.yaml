@@ -1,4 +1,10 @@
 {{- $sets := include "kindred.sets" . | fromJsonArray }}
+{{- $initialPods := list }}
+{{- range $set := $sets }}
+{{- if not $set.joins }}
+{{- $initialPods = concat $initialPods $set.pods }}
+{{- end }}
+{{- end }}
 {{- range $set := $sets }}
 {{- $zone := $set.zone }}
 ---
@@ -7,19 +13,18 @@ kind: StatefulSet
 metadata:
   name: {{ $set.name }}
   labels: {{- include "kindred.labels" $ | nindent 4 }}
+  annotations:
+    kindred/checksum: {{ include "kindred.checksum" $ | quote }}
 spec:
   serviceName: {{ $.Release.Name }}-peers
-  replicas: {{ $set.nodes }}
+  replicas: {{ len $set.pods }}
   # Nodes wait for each other, so all have to start at once.
   podManagementPolicy: Parallel
-  {{- if $zone }}
-  # Kubernetes would update the sets of all zones at the same time, and take a node of each away.
+  # A rolling update would restart a pod in every StatefulSet at once, even while another pod is down. The controller restarts the pods.
   updateStrategy:
     type: OnDelete
-  {{- else }}
-  # The other nodes have to see a node that came back before the next one stops.
-  minReadySeconds: 10
-  {{- end }}
+    # Makes a client-side apply remove the field that the API server added to a StatefulSet of release 0.2.0.
+    rollingUpdate: null
   selector:
     matchLabels: &pods
       {{- include "kindred.selector" $ | nindent 6 }}
@@ -36,6 +41,9 @@ spec:
         kindred/config: {{ include "kindred.config" $ | sha256sum }}
         prometheus.io/scrape: 'true'
         prometheus.io/port: '7600'
+        {{- if (include "kindred.tlsRequired" $ | fromJson).metrics }}
+        prometheus.io/scheme: https
+        {{- end }}
     spec:
       # Neither the token nor the variables of services are of use to a node.
       automountServiceAccountToken: false
@@ -62,27 +70,22 @@ spec:
               labelSelector:
                 matchLabels: {{- include "kindred.selector" $ | nindent 18 }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
+      securityContext: {{- include "kindred.podSecurity" $ | nindent 8 }}
       # 5 s until clients are sent elsewhere, and 15 s in which the node drains and closes its store.
       terminationGracePeriodSeconds: 30
       containers:
         - name: kindred
-          image: {{ $.Values.image.repository }}:{{ $.Values.image.tag | default $.Chart.AppVersion }}
+          image: {{ include "kindred.image" $ }}
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
           args:
             - server
             - --config
             - /etc/kindred/kindred.yaml
             {{- if $set.joins }}
+            {{- range $seed := slice $initialPods 0 (min 3 (len $initialPods)) }}
             - --join
-            - {{ include "kindred.host" (list $ (printf "%s-0" (index $sets 0).name)) }}
+            - {{ include "kindred.host" (list $ $seed) }}
+            {{- end }}
             - --member
             - $(KINDRED_NODE)@{{ include "kindred.host" (list $ "$(KINDRED_NODE)") }}{{ with $zone }}/{{ . }}{{ end }}
             {{- end }}
@@ -91,15 +94,12 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            {{- if $.Values.tls.secret }}
-            - name: KINDRED_TLS_CERTIFICATE
-              value: /etc/kindred-tls/tls.crt
-            - name: KINDRED_TLS_KEY
-              value: /etc/kindred-tls/tls.key
-            - name: KINDRED_TLS_CA
-              value: /etc/kindred-tls/ca.crt
-            - name: KINDRED_TLS_NODE_NAME
-              value: {{ include "kindred.host" (list $ "{id}") | quote }}
+            {{- range $name, $value := include "kindred.variables" $ | fromJson }}
+            - name: {{ $name }}
+              value: {{ $value | quote }}
+            {{- end }}
+            {{- with $.Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
             - name: grpc
@@ -132,11 +132,9 @@ spec:
               sleep:
                 seconds: 5
           resources: {{- toYaml $.Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
+          securityContext: {{- include "kindred.containerSecurity" $ | nindent 12 }}
+          # Copies the reason for a failure into the pod status, where the controller and `kubectl describe` find it.
+          terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
             - name: data
               mountPath: /var/lib/kindred
@@ -147,6 +145,9 @@ spec:
               mountPath: /etc/kindred-tls
               readOnly: true
             {{- end }}
+            {{- with $.Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: config
           configMap:
@@ -156,6 +157,9 @@ spec:
           secret:
             secretName: {{ . }}
             defaultMode: 0440
+        {{- end }}
+        {{- with $.Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

@@ -1,0 +1,175 @@
+/**
+ * The controller of one Helm release. It restarts outdated pods one at a time, keeps the disruption budget in line with the
+ * cluster's membership, and deletes the volumes of removed nodes. ADR 28 explains why StatefulSets can't do this alone.
+ */
+
+import { writeFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { callApi, type Pod, type StatefulSet } from './kubernetes.ts';
+import { readPeerView } from './peer-view.ts';
+import { type PeerView, type PodState, plan, type Step } from './plan.ts';
+
+/** Written by templates/controller.yaml. */
+interface Settings {
+  readonly release: string;
+  readonly namespace: string;
+  /** Identifies the values of this revision. Helm has finished its work when all of `sets` carry this checksum. */
+  readonly checksum: string;
+  readonly sets: readonly string[];
+  /** Pods whose volume claims the controller may delete. */
+  readonly resettable: readonly string[];
+  readonly managesBudget: boolean;
+  readonly minReadySeconds: number;
+  readonly tlsDirectory?: string;
+  /** The readiness probe checks for this file, so that `helm upgrade --wait` waits for the rollout. */
+  readonly doneFile: string;
+}
+
+const settings = JSON.parse(process.env['SETTINGS'] as string) as Settings;
+const { release, namespace } = settings;
+const core = `/api/v1/namespaces/${namespace}`;
+const selector = `labelSelector=${encodeURIComponent(`app.kubernetes.io/name=kindred,app.kubernetes.io/instance=${release}`)}`;
+const busyPollMs = 1_000;
+const idlePollMs = 5_000;
+/** Every node knows all members, so a few views are enough in a large cluster. */
+const viewsMax = 5;
+
+/** When this process first saw each pod ready. Timestamps in the pod status come from the clocks of other machines. */
+let readySinceMs: ReadonlyMap<string, number> = new Map();
+/** What the previous and the current pass have logged, so that a lasting condition is logged once. */
+let logged = { previous: new Set<string>(), current: new Set<string>() };
+
+function log(message: string): void {
+  logged.current.add(message);
+  if (!logged.previous.has(message)) process.stdout.write(`${message}\n`);
+}
+
+/** Identifies an uninterrupted period of readiness. Undefined if the pod isn't ready. */
+function readyPeriod({ metadata, status }: Pod): string | undefined {
+  const ready = status.conditions?.find(({ type }) => type === 'Ready');
+  if (ready?.status !== 'True' || metadata.deletionTimestamp !== undefined) return undefined;
+  return `${metadata.uid} ${ready.lastTransitionTime}`;
+}
+
+function stateOf(name: string, pod: Pod | undefined, set: StatefulSet): PodState {
+  if (pod === undefined || pod.metadata.deletionTimestamp !== undefined)
+    return { name, phase: 'absent', isStable: false, isOutdated: false, hasRemovedData: false };
+  const container = pod.status.containerStatuses?.find((status) => status.name === 'kindred');
+  const exit = container?.state.terminated ?? container?.lastState?.terminated;
+  const sinceMs = readySinceMs.get(readyPeriod(pod) ?? '');
+  const unreadyPhase = container?.state.running === undefined ? 'stopped' : 'unready';
+  return {
+    name,
+    phase: sinceMs === undefined ? unreadyPhase : 'ready',
+    isStable: sinceMs !== undefined && performance.now() - sinceMs >= settings.minReadySeconds * 1000,
+    isOutdated: pod.metadata.labels?.['controller-revision-hash'] !== set.status.updateRevision,
+    // Exit code 3 also reports a failed disk, whose data must stay.
+    hasRemovedData: exit?.exitCode === 3 && (exit.message ?? '').includes(`${name} was removed from`),
+  };
+}
+
+async function readViews(pods: readonly Pod[]): Promise<readonly PeerView[]> {
+  const { tlsDirectory: directory } = settings;
+  const ready = pods.filter((pod) => readyPeriod(pod) !== undefined).slice(0, viewsMax);
+  const views = ready.map(({ metadata: { name, annotations }, status }) =>
+    readPeerView({
+      host: status.podIP as string,
+      port: Number(annotations?.['prometheus.io/port']),
+      tls: directory ? { directory, servername: `${name}.${release}-peers.${namespace}.svc` } : undefined,
+    }).catch((error: Error) => log(`cannot read the metrics of ${name}: ${error.message}`)),
+  );
+  return (await Promise.all(views)).filter((view) => view !== undefined);
+}
+
+/** Patches an object only if one of the fields in its `section` differs. */
+async function update(
+  path: string,
+  section: string,
+  fields: Readonly<Record<string, unknown>>,
+): Promise<void> {
+  const current = await callApi<Record<string, Record<string, unknown> | undefined>>('GET', path);
+  if (Object.entries(fields).every(([name, value]) => current[section]?.[name] === value)) return;
+  await callApi('PATCH', path, { [section]: fields });
+}
+
+/** Fails if the pod has changed since the controller made its decision. */
+async function deletePod({ metadata: { name, uid, resourceVersion } }: Pod): Promise<void> {
+  await callApi('DELETE', `${core}/pods/${name}`, { preconditions: { uid, resourceVersion } });
+}
+
+async function execute(step: Step, podOf: ReadonlyMap<string, Pod>): Promise<void> {
+  switch (step.kind) {
+    case 'done':
+      log('all pods are up to date, and all members are ready');
+      return writeFileSync(settings.doneFile, '');
+    case 'wait':
+      return log(`waiting for ${step.pods.join(', ')} to be ready and reachable`);
+    case 'delete':
+      log(`restarting ${step.pod}, which is not serving`);
+      return await deletePod(podOf.get(step.pod) as Pod);
+    case 'evict':
+      log(`restarting ${step.pod}`);
+      return await callApi('POST', `${core}/pods/${step.pod}/eviction`, {
+        apiVersion: 'policy/v1',
+        kind: 'Eviction',
+        metadata: { name: step.pod },
+        deleteOptions: { preconditions: { uid: podOf.get(step.pod)?.metadata.uid } },
+      });
+  }
+}
+
+/** Makes one pass. Returns whether nothing is in progress. */
+async function reconcile(): Promise<boolean> {
+  const list = async <Item>(path: string): Promise<readonly Item[]> =>
+    (await callApi<{ items: Item[] }>('GET', `${path}?${selector}`)).items;
+  const sets = await list<StatefulSet>(`/apis/apps/v1/namespaces/${namespace}/statefulsets`);
+  const pods = await list<Pod>(`${core}/pods`);
+  const periods = pods.flatMap((pod) => readyPeriod(pod) ?? []);
+  readySinceMs = new Map(periods.map((period) => [period, readySinceMs.get(period) ?? performance.now()]));
+  const podOf = new Map(pods.map((pod) => [pod.metadata.name, pod]));
+  const states = sets.flatMap((set) =>
+    Array.from({ length: set.spec.replicas }, (_, ordinal) => `${set.metadata.name}-${ordinal}`).map((name) =>
+      stateOf(name, podOf.get(name), set),
+    ),
+  );
+  const views = await readViews(pods);
+  const { members, removed, step } = plan(states, views);
+
+  if (settings.managesBudget && members.length > 0) {
+    const budget = `/apis/policy/v1/namespaces/${namespace}/poddisruptionbudgets/${release}-members`;
+    await update(budget, 'spec', { minAvailable: members.length - 1 });
+  }
+  if (views.length > 0) {
+    const data = { members: members.join(' '), count: String(members.length) };
+    await update(`${core}/configmaps/${release}-members`, 'data', data);
+  }
+
+  const isCurrent = ({ metadata, status }: StatefulSet): boolean =>
+    metadata.annotations?.['kindred/checksum'] === settings.checksum &&
+    status.observedGeneration === metadata.generation;
+  const pending = settings.sets.filter(
+    (name) => !sets.some((set) => set.metadata.name === name && isCurrent(set)),
+  );
+  if (pending.length > 0) {
+    log(`waiting for Helm to update the StatefulSets ${pending.join(', ')}`);
+    return false;
+  }
+
+  const reset = removed.find((name) => settings.resettable.includes(name));
+  if (reset === undefined) await execute(step, podOf);
+  else {
+    log(`deleting the volume claim of ${reset}, which the cluster has removed`);
+    // Kubernetes keeps the claim until the pod is gone. The StatefulSet then creates both again.
+    await callApi('DELETE', `${core}/persistentvolumeclaims/data-${reset}`);
+    await deletePod(podOf.get(reset) as Pod);
+  }
+  return step.kind === 'done' && members.length === states.length;
+}
+
+// As process 1 of its container, Node would otherwise ignore the signal.
+process.on('SIGTERM', () => process.exit(0));
+for (;;) {
+  logged = { previous: logged.current, current: new Set() };
+  const isIdle = await reconcile().catch((error: Error) => log(`${error.message}; retrying`));
+  await sleep(isIdle ? idlePollMs : busyPollMs);
+}

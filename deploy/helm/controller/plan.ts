@@ -1,0 +1,71 @@
+/** Decides what the controller does next. This file performs no I/O. */
+
+/** A pod that one of the release's StatefulSets has or should have. Its name is also the ID of its node. */
+export interface PodState {
+  readonly name: string;
+  /** `absent`: the pod is terminating or doesn't exist. `stopped`: the pod exists, but its container isn't running. */
+  readonly phase: 'absent' | 'stopped' | 'unready' | 'ready';
+  /** Whether the pod has been ready for at least `minReadySeconds`. */
+  readonly isStable: boolean;
+  /** Whether the pod was created from an earlier template of its StatefulSet. */
+  readonly isOutdated: boolean;
+  /** Whether the node exited because its own data directory records that the cluster removed it. */
+  readonly hasRemovedData: boolean;
+}
+
+/** One node's view of the other members: for each ID, whether that member is up. */
+export type PeerView = ReadonlyMap<string, boolean>;
+
+/** The next step of a rollout. */
+export type Step =
+  | { readonly kind: 'done' }
+  | { readonly kind: 'wait'; readonly pods: readonly string[] }
+  /** Restart a ready pod through the Eviction API, which also enforces the disruption budget. */
+  | { readonly kind: 'evict'; readonly pod: string }
+  /** Restart a pod that isn't ready. */
+  | { readonly kind: 'delete'; readonly pod: string };
+
+export interface Plan {
+  /** The members of the cluster, sorted. If no node reported its view, every pod counts as a member. */
+  readonly members: readonly string[];
+  /** Pods whose volumes hold only the data of a removed node. */
+  readonly removed: readonly string[];
+  readonly step: Step;
+}
+
+/** Plans one step, so that the controller never stops a member while another member is down. */
+export function plan(pods: readonly PodState[], views: readonly PeerView[]): Plan {
+  const named = [
+    ...pods.filter(({ phase }) => views.length === 0 || phase === 'ready').map(({ name }) => name),
+    ...views.flatMap((view) => [...view.keys()]),
+  ];
+  const members = new Set(named.sort());
+  const removed = pods.filter(
+    ({ name, phase, hasRemovedData }) => hasRemovedData && phase === 'stopped' && !members.has(name),
+  );
+  return {
+    members: [...members],
+    removed: removed.map(({ name }) => name),
+    step: nextStep(pods, members, views),
+  };
+}
+
+function nextStep(pods: readonly PodState[], members: ReadonlySet<string>, views: readonly PeerView[]): Step {
+  const outdated = pods.filter(({ isOutdated, phase }) => isOutdated && phase !== 'absent');
+  // Restarting these pods takes no replica down.
+  const idle = outdated.find(({ name, phase }) => phase === 'stopped' || !members.has(name));
+  if (idle !== undefined) return { kind: 'delete', pod: idle.name };
+
+  // Kubernetes needs most of a minute to notice a lost machine, so the views of the nodes count too.
+  const isUp = (member: string): boolean => views.every((view) => view.get(member) !== false);
+  const podOf = new Map(pods.map((pod) => [pod.name, pod]));
+  if (outdated.length === 0) {
+    const down = [...members].filter((id) => !isUp(id) || (podOf.get(id)?.phase ?? 'ready') !== 'ready');
+    return down.length === 0 ? { kind: 'done' } : { kind: 'wait', pods: down };
+  }
+
+  const unstable = [...members].filter((id) => !isUp(id) || podOf.get(id)?.isStable === false);
+  const next = outdated.findLast(({ name }) => unstable.every((id) => id === name));
+  if (next === undefined) return { kind: 'wait', pods: unstable };
+  return { kind: next.phase === 'ready' ? 'evict' : 'delete', pod: next.name };
+}

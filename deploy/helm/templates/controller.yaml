@@ -1,0 +1,160 @@
+{{- $name := printf "%s-controller" .Release.Name }}
+{{- $sets := list }}
+{{- $resettable := list }}
+{{- range $set := include "kindred.sets" . | fromJsonArray }}
+{{- $sets = append $sets $set.name }}
+{{- if and $set.joins (not $.Values.storage.keepRemoved) }}
+{{- $resettable = concat $resettable $set.pods }}
+{{- end }}
+{{- end }}
+{{- $settings := dict
+  "release" .Release.Name
+  "namespace" .Release.Namespace
+  "checksum" (include "kindred.checksum" .)
+  "sets" $sets
+  "resettable" $resettable
+  "managesBudget" (gt (int .Values.addedNodes) 0)
+  "minReadySeconds" (.Values.minReadySeconds | default 10)
+  "doneFile" "/run/kindred-controller/done"
+}}
+{{- if .Values.tls.secret }}
+{{- $_ := set $settings "tlsDirectory" "/etc/kindred-tls" }}
+{{- end }}
+{{- $pods := include "kindred.pods" . | fromJsonArray }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  labels: {{- include "kindred.labels" . | nindent 4 }}
+data: {{- (.Files.Glob "controller/*.ts").AsConfig | nindent 2 }}
+---
+# The controller publishes the current members here, in the keys "members" and "count".
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}-members
+  labels: {{- include "kindred.labels" . | nindent 4 }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}
+  labels: {{- include "kindred.labels" . | nindent 4 }}
+---
+# The controller can change only the objects of this release.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  labels: {{- include "kindred.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    verbs: [list]
+  - apiGroups: ['']
+    resources: [pods]
+    verbs: [list]
+  - apiGroups: ['']
+    resources: [pods]
+    resourceNames: {{ toJson $pods }}
+    verbs: [delete]
+  - apiGroups: ['']
+    resources: [pods/eviction]
+    resourceNames: {{ toJson $pods }}
+    verbs: [create]
+  - apiGroups: ['']
+    resources: [configmaps]
+    resourceNames: [{{ .Release.Name }}-members]
+    verbs: [get, patch]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    resourceNames: [{{ .Release.Name }}-members]
+    verbs: [get, patch]
+  {{- with $resettable }}
+  - apiGroups: ['']
+    resources: [persistentvolumeclaims]
+    resourceNames:
+      {{- range . }}
+      - data-{{ . }}
+      {{- end }}
+    verbs: [delete]
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  labels: {{- include "kindred.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ $name }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ $name }}
+    namespace: {{ .Release.Namespace | quote }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}
+  labels: {{- include "kindred.labels" . | nindent 4 }}
+spec:
+  replicas: 1
+  strategy:
+    type: Recreate
+  # A new pod becomes ready when the rollout is complete, which takes long in a large cluster.
+  progressDeadlineSeconds: 86400
+  selector:
+    matchLabels: &controller
+      app.kubernetes.io/name: kindred-controller
+      app.kubernetes.io/instance: {{ .Release.Name }}
+  template:
+    metadata:
+      labels: *controller
+    spec:
+      serviceAccountName: {{ $name }}
+      enableServiceLinks: false
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      securityContext: {{- include "kindred.podSecurity" . | nindent 8 }}
+      containers:
+        - name: controller
+          # The controller needs only the Node runtime of the image, so it works with every version of Kindred.
+          image: {{ include "kindred.image" . }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [node, /opt/kindred-controller/main.ts]
+          env:
+            - name: SETTINGS
+              value: {{ toJson $settings | quote }}
+            - name: SERVICE_ACCOUNT_DIRECTORY
+              value: /var/run/secrets/kubernetes.io/serviceaccount
+          readinessProbe:
+            exec:
+              command: [test, -f, {{ $settings.doneFile }}]
+            periodSeconds: 2
+          resources: {{- include "kindred.controllerResources" . | nindent 12 }}
+          securityContext: {{- include "kindred.containerSecurity" . | nindent 12 }}
+          volumeMounts:
+            - name: program
+              mountPath: /opt/kindred-controller
+            - name: state
+              mountPath: /run/kindred-controller
+            {{- if .Values.tls.secret }}
+            - name: tls
+              mountPath: /etc/kindred-tls
+              readOnly: true
+            {{- end }}
+      volumes:
+        - name: program
+          configMap:
+            name: {{ $name }}
+        - name: state
+          emptyDir: {}
+        {{- with .Values.tls.secret }}
+        - name: tls
+          secret:
+            secretName: {{ . }}
+            defaultMode: 0440
+        {{- end }}
