@@ -118,14 +118,28 @@ export function clusterStatusText(
     ...waiting.map(
       ({ id }) => `${id} waits to be added: ${clusterCommand(flags, 'cluster', 'plan', '--add', id)}\n`,
     ),
-    ...status.members.filter(isSilent).map(({ id }) => silentText(id, waiting[0]?.id, flags)),
+    ...status.members.filter(isSilent).map((member) => silentText(member, status, flags)),
   ].join('');
 }
 
-function silentText(id: string, waiting: string | undefined, flags: RepeatedFlags): string {
-  if (waiting === undefined) return `${id} does not answer\n`;
-  const words = ['cluster', 'plan', '--replace', `${id}=${waiting}`, '--lost', id];
-  return `${id} does not answer. If it will never come back: ${clusterCommand(flags, ...words)}\n`;
+function silentText(member: ClusterMember, status: ClusterStatus, flags: RepeatedFlags): string {
+  const words = giveUpWords(member, status);
+  if (words === undefined) return `${member.id} does not answer\n`;
+  return `${member.id} does not answer. If it will never come back: ${clusterCommand(flags, 'cluster', ...words)}\n`;
+}
+
+/** The `kindred cluster` command that continues without a member. Undefined if a replacement node has to be started first. */
+function giveUpWords({ id, state }: ClusterMember, { members, change }: ClusterStatus): string[] | undefined {
+  // A cleanup step accepts no plans. There, `abort --lost` only stops waiting for the node.
+  const isLeaving = state === MemberState.MEMBER_STATE_LEAVING;
+  if (
+    state === MemberState.MEMBER_STATE_JOINING ||
+    (isLeaving && change?.step === ChangeStep.CHANGE_STEP_TIDY)
+  )
+    return ['abort', '--lost', id];
+  if (isLeaving) return ['plan', '--lost', id];
+  const waiting = members.find((member) => member.state === MemberState.MEMBER_STATE_WAITING);
+  return waiting && ['plan', '--replace', `${id}=${waiting.id}`, '--lost', id];
 }
 
 /** `map 2: copying, 43 %, 1.2 GB, 12m left`, and what the change waits for. */

@@ -72,7 +72,10 @@ export function failureText(failure: CallFailure, command: FailedCommand): strin
     );
   const advices = [
     adviceFor(failure, command),
-    failure.outcome === 'unknown' ? (command.whenUnknown ?? againAdvice(command.requestId)) : undefined,
+    // The cluster has forgotten the request id, so another retry would get the same error.
+    failure.outcome === 'unknown' && failure.reason !== 'REQUEST_FORGOTTEN'
+      ? (command.whenUnknown ?? againAdvice(command.requestId))
+      : undefined,
   ].filter((text) => text !== undefined);
   if (advices.length > 0) lines.push(`  what to do: ${advices.join('; ')}`);
   if (detail !== undefined && detail.context.length > 0)
@@ -85,6 +88,11 @@ const FLAG_OF_FIELD: ReadonlyMap<string, string> = new Map([
   ['key', 'KEY'],
   ['key.key', 'KEY'],
   ['key.bucket', '--bucket'],
+  ['key.group', '--group'],
+  ['key.group_key', 'KEY'],
+  ['range.group', '--group'],
+  ['name', 'NAME'],
+  ['condition.data', '--if-value'],
   ['value', 'VALUE'],
   ['value.data', 'VALUE'],
   ['value.content_type', '--content-type'],
@@ -114,13 +122,26 @@ function messageText(failure: CallFailure): string {
     : `${flag}${failure.message.slice(field.length)}`;
 }
 
-function nameOf(field: string): string {
-  return FLAG_OF_FIELD.get(field) ?? (field || 'the request');
+/** Names the argument to correct. Other fields mean nothing on the command line, and their messages carry their own advice. */
+function correctionOf({ detail }: CallFailure): string | undefined {
+  const flag = FLAG_OF_FIELD.get(detail?.field ?? '');
+  return flag === undefined ? undefined : `correct ${flag}`;
 }
+
+/** A weaker level can't help if no replica is up, or if the bucket has no weaker level. */
+function mayUseWeakerLevel({ detail, message }: CallFailure): boolean {
+  return (detail?.alive ?? 0) > 0 && message.includes('weaker level');
+}
+
+const earlierRelease =
+  'that node runs an earlier release that does not support this command. Upgrade it, or name another node with --endpoint';
 
 /** Whether something else listens there: the HTTP port breaks the protocol, the peer port knows none of our methods. */
 function isForeignPort({ code, reason, message }: CallFailure): boolean {
-  return (reason === 'CONNECTION' && /Protocol error|Parse Error/i.test(message)) || code === 'UNIMPLEMENTED';
+  return (
+    (reason === 'CONNECTION' && /Protocol error|Parse Error/i.test(message)) ||
+    (code === 'UNIMPLEMENTED' && message.includes('peer port'))
+  );
 }
 
 function notClientPort({ endpoint }: CallFailure): string {
@@ -140,19 +161,37 @@ function againAdvice(requestId: string | undefined): string {
 function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string | undefined {
   const aboutKey = (name: string): string =>
     key === undefined ? `kindred ${name} KEY` : keyCommand(name, key, flags);
+  const nodesDown = `see which nodes are down (${clusterCommand(flags, 'status')})`;
   switch (failure.reason) {
     case 'CONNECTION':
       return connectionAdvice(failure);
     case 'NOT_ENOUGH_REPLICAS':
-      return `see which nodes are down (${clusterCommand(flags, 'status')}), or ask for less (--level one)`;
+      return (
+        nodesDown + (mayUseWeakerLevel(failure) ? ', or ask for less (--level one)' : ', and start them')
+      );
+    case 'REPLICA_FAILURE':
+      return failure.outcome === 'unknown' ? undefined : `${nodesDown}, and try again`;
     case 'CONTEXT_NOT_REACHED':
-      return 'try again shortly, or read at a higher level (--level quorum)';
+      return failure.outcome === 'not-a-write'
+        ? 'try again shortly, or read at a higher level (--level all)'
+        : `${nodesDown}, and try again`;
     case 'CONTEXT_INVALID':
       return `take a fresh context of this very key: ${aboutKey('get')} --json`;
     case 'RESUME_INVALID':
       return 'begin again without --resume, or give the token with the same bucket, bounds and options';
     case 'CONFLICT':
-      return `merge the versions: ${aboutKey('resolve')}`;
+      // A linearizable key has one version, so there is nothing to resolve.
+      return failure.message.includes('since the context')
+        ? `read the current value (${aboutKey('get')}), and write again with the context below`
+        : `merge the versions: ${aboutKey('resolve')}`;
+    case 'TYPE_MISMATCH':
+      return `use another key, or delete this one first: ${aboutKey('delete')}`;
+    case 'REQUEST_FORGOTTEN':
+      return `read the key to see whether the write was applied: ${aboutKey('get')}`;
+    case 'NOT_READY':
+      return `check that all nodes are up and upgraded: ${clusterCommand(flags, 'status')}`;
+    case 'OPERATION_RUNNING':
+      return `wait for it to finish, or cancel it: ${clusterCommand(flags, 'repair', '--cancel')}`;
     case 'KEY_EXISTS':
       return 'give the context below with --context to replace it, or --blind overwrite';
     case 'TOO_MANY_SIBLINGS':
@@ -170,19 +209,24 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
     case 'NODE_DRAINING':
       return 'ask another node (--endpoint)';
     case 'BUCKET_UNKNOWN':
-      return `see which there are (${clusterCommand(flags, 'buckets')}), or create it: kindred bucket create NAME`;
+      return `see which there are (${clusterCommand(flags, 'buckets')}), or create it: ${clusterCommand(flags, 'bucket', 'create', 'NAME')}`;
     case 'TOO_LARGE':
       if (failure.detail === undefined) return 'send less: a value has at most 1 MiB';
-      return `correct ${nameOf(failure.detail.field)}`;
+      return correctionOf(failure);
     case 'INVALID_REQUEST':
-      if (failure.code === 'UNIMPLEMENTED')
-        return 'that node runs a release without this command: upgrade it, or ask another';
-      // A refusal that names no field says what to do itself.
-      return failure.detail?.field === '' ? undefined : `correct ${nameOf(failure.detail?.field ?? '')}`;
-    case 'UNSPECIFIED':
-      // Their messages say what to do.
-      if (/^(FAILED_PRECONDITION|UNAUTHENTICATED|PERMISSION_DENIED)$/.test(failure.code)) return undefined;
-      return adviceWithoutReason(failure);
+      if (failure.code === 'UNIMPLEMENTED') return earlierRelease;
+      if (failure.detail?.field === 'condition' && failure.message.includes('conflict_policy')) {
+        const create = clusterCommand(
+          flags,
+          'bucket',
+          'create',
+          'NAME',
+          '--set',
+          'conflict_policy=linearizable',
+        );
+        return `create a linearizable bucket (${create}), and write to it with --bucket NAME`;
+      }
+      return correctionOf(failure);
     default:
       return adviceWithoutReason(failure);
   }
@@ -199,10 +243,18 @@ function connectionAdvice(failure: CallFailure): string | undefined {
   return `is a node running at ${failure.endpoint}? Start one (kindred dev), or name others with --endpoint host:port,host:port`;
 }
 
+/** A retry fails the same way after these codes. Their messages say what to do. */
+const PERMANENT_CODES =
+  /^(FAILED_PRECONDITION|UNAUTHENTICATED|PERMISSION_DENIED|NOT_FOUND|INVALID_ARGUMENT)$/;
+
 function adviceWithoutReason(failure: CallFailure): string | undefined {
   if (failure.proxyVariable !== undefined) return proxyAdvice(failure.endpoint, failure.proxyVariable);
+  if (failure.code === 'INTERNAL' && failure.detail !== undefined)
+    return "look for the incident in that node's log";
   if (failure.outcome === 'unknown') return undefined;
   if (isForeignPort(failure)) return notClientPort(failure);
+  if (failure.code === 'UNIMPLEMENTED') return earlierRelease;
+  if (PERMANENT_CODES.test(failure.code)) return undefined;
   return failure.code === 'DEADLINE_EXCEEDED'
     ? 'try again, or allow more time with --timeout (a node gives up after its timeouts.request_ms_max, 10s by default)'
     : 'try again';

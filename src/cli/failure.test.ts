@@ -4,12 +4,12 @@ import type { AddressInfo } from 'node:net';
 import { Status as Code, ServerError } from 'nice-grpc';
 import { expect, test, vi } from 'vitest';
 import { failureOf, useScriptedNode } from '../../test/support/scripted-node.ts';
-import { ErrorReason, WriteOutcome } from '../gen/kindred/v1/types.ts';
+import { type ErrorDetail, ErrorReason, errorReasonFromJSON, WriteOutcome } from '../gen/kindred/v1/types.ts';
 
 const { node, run } = useScriptedNode();
 
 test('a definite failure tells that nothing was written, why, and what to do', async () => {
-  node.failure = failureOf(Code.UNAVAILABLE, 'QUORUM needs 2 replicas, 1 is up', {
+  node.failure = failureOf(Code.UNAVAILABLE, '1 is up: accept a weaker level', {
     reason: ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,
     writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
     safeToRetry: true,
@@ -18,7 +18,7 @@ test('a definite failure tells that nothing was written, why, and what to do', a
   });
   const result = await run(['put', 'k', 'v']);
   expect(result.code).toBe(1);
-  expect(result.err).toContain('QUORUM needs 2 replicas, 1 is up [UNAVAILABLE, NOT_ENOUGH_REPLICAS');
+  expect(result.err).toContain('1 is up: accept a weaker level [UNAVAILABLE, NOT_ENOUGH_REPLICAS');
   expect(result.err).toContain('2 needed, 1 up');
   expect(result.err).toContain('NOT APPLIED');
   expect(result.err).toContain('--level one');
@@ -90,7 +90,10 @@ test('a port that is no client port is called so', async () => {
     http.close();
   }
   node.failure = () => {
-    throw new ServerError(Code.UNIMPLEMENTED, 'The server does not implement the method');
+    throw new ServerError(
+      Code.UNIMPLEMENTED,
+      'The peer port does not implement /kindred.v1.KeyValueService/Put',
+    );
   };
   expect((await run(['put', 'k', 'v'])).err).toContain(`${node.endpoint} is not a client port`);
 });
@@ -129,4 +132,58 @@ test('suggested commands reach the same key', async () => {
   node.failure = failureOf(Code.ABORTED, 'two versions', { reason });
   const { err } = await run(['get', "ann's cart", '--bucket', 'carts', '--on-conflict', 'fail']);
   expect(err).toContain(`merge the versions: kindred resolve 'ann'\\''s cart' --bucket carts\n`);
+});
+
+test('a node without the method is reported as an earlier release', async () => {
+  node.failure = () => {
+    throw new ServerError(Code.UNIMPLEMENTED, 'The server does not implement the method');
+  };
+  expect((await run(['update', 'k', '--count', '1'])).err).toContain(
+    'what to do: that node runs an earlier release',
+  );
+});
+
+test.each<[string, Code, string, Partial<ErrorDetail>, RegExp | undefined]>([
+  ['TYPE_MISMATCH', Code.FAILED_PRECONDITION, '', {}, /first: kindred delete k --bucket b$/],
+  [
+    'CONFLICT',
+    Code.FAILED_PRECONDITION,
+    'written to since the context was read',
+    {},
+    /^read the current value/,
+  ],
+  ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'accept a weaker level', { alive: 0 }, /and start them$/],
+  ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'needs a majority', { alive: 1 }, /and start them$/],
+  ['CONTEXT_NOT_REACHED', Code.UNAVAILABLE, '', {}, /^see which nodes are down/],
+  ['NOT_READY', Code.FAILED_PRECONDITION, '', {}, /up and upgraded/],
+  ['OPERATION_RUNNING', Code.FAILED_PRECONDITION, '', {}, /kindred repair --cancel$/],
+  ['OPERATION_UNKNOWN', Code.NOT_FOUND, '', {}, undefined],
+  ['WRITER_EXPIRED', Code.FAILED_PRECONDITION, '', {}, undefined],
+  ['TOO_LARGE', Code.RESOURCE_EXHAUSTED, 'the quota is used up', {}, undefined],
+  ['INVALID_REQUEST', Code.INVALID_ARGUMENT, '', { field: 'settings' }, undefined],
+  ['INVALID_REQUEST', Code.INVALID_ARGUMENT, '', { field: 'name' }, /^correct NAME$/],
+  [
+    'INVALID_REQUEST',
+    Code.INVALID_ARGUMENT,
+    'is for buckets with conflict_policy linearizable',
+    { field: 'condition' },
+    /kindred bucket create NAME --set conflict_policy=linearizable/,
+  ],
+  [
+    'REQUEST_FORGOTTEN',
+    Code.ABORTED,
+    '',
+    { writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN },
+    /^read the key.*kindred get k --bucket b$/,
+  ],
+])('the advice for %s can work (%i %s %j)', async (name, code, message, detail, expected) => {
+  const reason = errorReasonFromJSON(`ERROR_REASON_${name}`);
+  node.failure = failureOf(code, message, {
+    reason,
+    writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
+    ...detail,
+  });
+  const { err } = await run(['put', 'k', 'v', '--bucket', 'b']);
+  expect(err).toContain(name);
+  expect(/what to do: (.*)/.exec(err)?.[1]).toEqual(expected && expect.stringMatching(expected));
 });

@@ -1,11 +1,14 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fake-env.ts';
-import { partitionId } from '../core/identity.ts';
+import { nodeId, partitionId } from '../core/identity.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
 import { unthrottled } from '../core/repair/throttle.ts';
-import { ScanPartition } from '../gen/kindred/peer/v1/peer.ts';
-import { OwnPages, pageCalls } from './page-calls.ts';
+import { systemEnv } from '../env/system-env.ts';
+import { Hello, ScanPartition } from '../gen/kindred/peer/v1/peer.ts';
+import { OwnPages, PeerPages, pageCalls } from './page-calls.ts';
+import type { FailedPage } from './page-client.ts';
 import { PartitionPages } from './partition-pages.ts';
+import { PartitionScan } from './partition-scan.ts';
 
 test('a partition that is handed over while its page waits is not taken for an empty one', async () => {
   let serving = 1;
@@ -35,4 +38,35 @@ test('a partition that is handed over while its page waits is not taken for an e
   turn.resolve();
   await expect(ofPeer).rejects.toThrow(WrongLayoutError);
   expect(await own).toEqual({ kind: 'failed', reason: 'wrong-layout' });
+});
+
+test('a scan that needs a replica of release 0.1.0 says which node to upgrade', async () => {
+  const peer = new PeerPages({
+    peer: Hello.create(),
+    call: (_call, _ms, answered) => answered({ kind: 'lost', reason: 'malformed' }),
+  });
+  const { timers, ...env } = systemEnv();
+  const scan = new PartitionScan(
+    {
+      env: { ...env, timers: { ...timers, after: (_ms, run) => timers.after(0, run) } },
+      clientOf: () => ({
+        read: (request, placedBy) =>
+          peer.read({ ...request, partitions: [request.partition] }, placedBy) as Promise<FailedPage>,
+      }),
+      nearest: (nodes) => nodes,
+      reached: async () => {},
+      throttle: unthrottled,
+    },
+    {
+      ownersOf: () => ({ ownerClass: 1, groups: [{ nodes: [nodeId('n2')], answers: 1 }], layoutVersion: 1 }),
+      records: false,
+      withDeleted: false,
+      read: async () => undefined,
+      recordsMax: 9,
+    },
+    partitionId(1),
+  );
+  await expect(scan.next({ from: Uint8Array.of(0), to: Uint8Array.of(255) })).rejects.toMatchObject({
+    failure: { kind: 'not-ready', problem: expect.stringContaining('upgrade n2') },
+  });
 });

@@ -127,7 +127,8 @@ export class PeerPages implements PagesClient {
 
   async read(request: PagesRequest, placedBy: number): Promise<PagesAnswer> {
     const reply = await this.#ask(request, placedBy);
-    if ('kind' in reply) return reply;
+    // Only 0.1.0 leaves the newest storage format out of its handshake.
+    if ('kind' in reply) return { ...reply, isUnsupported: this.#link.peer?.newestStorageFormat === 0 };
     const { range, recordsMax } = request;
     if (reply.reverse || range?.reverse !== true) return answerOf(reply, request);
     // The other node does not know descending order.

@@ -8,6 +8,8 @@ export type PageAnswer = { readonly kind: 'page'; readonly page: PartitionPage }
 export interface FailedPage {
   readonly kind: 'failed';
   readonly reason: ReplicaFailureReason;
+  /** The replica runs release 0.1.0, which has no scans. */
+  readonly isUnsupported?: boolean;
 }
 
 /** A home of a partition. `placedBy`: the number of the cluster map that makes it one. */

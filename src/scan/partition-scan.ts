@@ -93,6 +93,8 @@ export class PartitionScan<Read> {
   readonly #partition: PartitionId;
   /** The homes that have failed, and why. They are asked again only if there are too few others. */
   readonly #failures = new Map<NodeId, ReplicaFailure['reason']>();
+  /** The replicas that failed because their release has no scans. */
+  readonly #unsupported = new Set<NodeId>();
   /** The hashes have differed before, so they probably still do. */
   #differs = false;
 
@@ -187,7 +189,10 @@ export class PartitionScan<Read> {
     const pages: PartitionPage[] = [];
     for (const [at, answer] of answers.entries()) {
       if (answer.kind === 'page') pages.push(answer.page);
-      else this.#failures.set(homes[at] as NodeId, answer.reason);
+      else {
+        this.#failures.set(homes[at] as NodeId, answer.reason);
+        if (answer.isUnsupported === true) this.#unsupported.add(homes[at] as NodeId);
+      }
     }
     if (answers.some((answer) => answer.kind === 'failed' && answer.reason === 'wrong-layout'))
       return 'other-map';
@@ -236,6 +241,11 @@ export class PartitionScan<Read> {
   }
 
   #failure({ groups }: ScannedOwners): OperationError {
+    if (this.#unsupported.size > 0) {
+      const nodes = [...this.#unsupported].sort().join(', ');
+      const problem = `some replicas run an earlier release that doesn't support scans or backups: upgrade ${nodes}`;
+      return new OperationError({ kind: 'not-ready', problem });
+    }
     const failures = [...this.#failures].map(([node, reason]) => ({ node, reason }));
     const homes = new Set(groups.flatMap(({ nodes }) => nodes));
     return unmetLevel({
