@@ -69,6 +69,8 @@ test('a cluster goes from open to restricted access, and nobody locks everybody 
     expect((await run('get cart-1 --bucket nobody', app, node)).err).toContain('read:nobody');
   }
   expect((await run('access whoami', app)).out).toBe('app: carts\npermissions are enforced\n');
+  expect((await run('access whoami', `${app}x`)).code).toBe(1);
+  expect((await run('access whoami')).code).toBe(0);
   expect((await run('access', ops)).out).toMatch(/^carts +read,write:default\/cart-$/m);
   expect((await run('token list', ops)).out).toMatch(/^[0-9a-f]{12} +app .* never$/m);
   expect((await run('status', ops)).out).toContain('n3');

@@ -90,7 +90,8 @@ function addWhoAmICommand(access: Command, context: CommandContext): void {
             : `${identity}: ${roles.join(', ') || 'no roles'}`;
         terminal.out(`${who}\n${modeSentence(answer.mode)}\n`);
       }
-      return { exit: CLIENT_EXIT.ok };
+      const isTokenRejected = client.tokenSource !== undefined && problem !== '';
+      return { exit: isTokenRejected ? CLIENT_EXIT.failed : CLIENT_EXIT.ok };
     }),
   );
 }
