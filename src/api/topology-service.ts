@@ -155,8 +155,8 @@ async function watchTopology(
       changed = false;
       const topology = topologyMessage(dependencies, includeTokens);
       // Compared without phi and ages, which always change.
-      const now = topology.nodes.map(({ id, state, incarnation, version }) =>
-        [id, state, incarnation, version].join(' '),
+      const now = topology.nodes.map(({ id, address, peerAddress, state, incarnation, version }) =>
+        [id, address, peerAddress, state, incarnation, version].join(' '),
       );
       if (now.join() === shown) continue;
       shown = now.join();

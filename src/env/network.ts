@@ -66,6 +66,12 @@ export interface Network {
     address: { readonly host: string; readonly port: number },
     accept: (channel: PeerChannel, stream: FrameStream) => void,
   ): Promise<Listener>;
-  /** Opens a stream. Returns at once. If the peer cannot be reached, `onClose` is called with an error. */
-  dial(address: { readonly host: string; readonly port: number }, channel: PeerChannel): FrameStream;
+  /**
+   * Opens a stream. Returns at once. If the peer cannot be reached, `onClose` is called with an error. With TLS, the peer's
+   * certificate must name `node`. If `node` is omitted, it may name any node of the cluster.
+   */
+  dial(
+    address: { readonly host: string; readonly port: number; readonly node?: string },
+    channel: PeerChannel,
+  ): FrameStream;
 }

@@ -4,6 +4,8 @@
  *
  * The layout follows the cluster map (core/layout/cluster-map.ts). Map 1 comes from the configuration, which a node refuses if
  * its data belong to another layout (core/layout/written-layout.ts). Later maps are adopted while the node runs.
+ *
+ * Addresses are the exception: this node's own comes from its configuration, and a peer's may be newer than the map (`relocate`).
  */
 
 import { type Config, canonicalConfiguration, type MemberConfig } from '../config/config.ts';
@@ -20,6 +22,7 @@ import {
   partitionOwners,
 } from '../core/layout/cluster-map.ts';
 import { type Layout, ringNameOf } from '../core/layout/layout.ts';
+import { isSameAddress, type MemberAddress, mapAt } from '../core/layout/member-address.ts';
 import { copiesOf, ownerClasses } from '../core/layout/owner-class.ts';
 import { inEither, inFirstOnly } from '../core/layout/partition-lists.ts';
 import { Placement } from '../core/layout/placement.ts';
@@ -58,6 +61,8 @@ export class ClusterLayout implements Layout {
    */
   readonly classes: ReadonlyMap<string, { readonly replication: number }> = this.#classes;
   readonly #listeners: ((map: ClusterMap, before: ClusterMap) => void)[] = [];
+  readonly #relocationListeners: (() => void)[] = [];
+  readonly #relocated = new Map<string, MemberAddress>();
   #map: ClusterMap;
   #byId: ReadonlyMap<string, MemberConfig> = new Map();
   #members: readonly MemberConfig[] = [];
@@ -89,6 +94,16 @@ export class ClusterLayout implements Layout {
   /** The map that this node serves by. */
   get map(): ClusterMap {
     return this.#map;
+  }
+
+  /** The same map with the addresses at which the members are now. It is not the decided map, so nodes must not store it. */
+  get locatedMap(): ClusterMap {
+    return mapAt(this.#map, ({ id }) => (id === this.self.id ? this.self : this.#relocated.get(id)));
+  }
+
+  /** The peers that are at another address than the map says. */
+  get relocated(): ReadonlyMap<string, MemberAddress> {
+    return this.#relocated;
   }
 
   /** The number of that map. */
@@ -310,16 +325,37 @@ export class ClusterLayout implements Layout {
     this.#listeners.push(listener);
   }
 
+  /** From now on a peer is reached at this address, regardless of the map. */
+  relocate(node: string, address: MemberAddress): void {
+    this.#relocated.set(node, address);
+    this.#locateMembers();
+    for (const listener of this.#relocationListeners) listener();
+  }
+
+  /** Calls back after each `relocate`. */
+  onRelocation(listener: () => void): void {
+    this.#relocationListeners.push(listener);
+  }
+
   /** Resolves when this node serves by a map with this number or a greater one. */
   async reached(number: number): Promise<void> {
     while (this.version < number || this.#serving === 0) await this.#later.promise;
   }
 
-  #take(map: ClusterMap): void {
-    this.#map = map;
-    this.#members = membersOf(map);
+  #locateMembers(): void {
+    const mapped = new Map<string, MapMember>(membersOf(this.#map).map((member) => [member.id, member]));
+    for (const [node, address] of this.#relocated) {
+      const member = mapped.get(node);
+      if (member === undefined || isSameAddress(member, address)) this.#relocated.delete(node);
+    }
+    this.#members = membersOf(this.locatedMap);
     this.#byId = new Map(this.#members.map((member) => [member.id, member]));
     this.#others = this.#members.filter(({ id }) => id !== this.self.id);
+  }
+
+  #take(map: ClusterMap): void {
+    this.#map = map;
+    this.#locateMembers();
     this.#buckets.clear();
     for (const bucket of map.present.buckets) this.#buckets.set(bucket.name, bucket);
     this.#classes.clear();

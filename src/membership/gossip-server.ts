@@ -4,7 +4,7 @@ import { MalformedError } from '../core/binary.ts';
 import type { Env } from '../env/env.ts';
 import type { FrameStream } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import { refusalOf } from '../peer-link/hello.ts';
+import { type Admit, refusalOf } from '../peer-link/hello.ts';
 import type { GossipExchange } from './gossip-exchange.ts';
 
 /** What the answering side needs. */
@@ -15,6 +15,8 @@ export interface GossipServerDependencies {
   readonly hello: () => Hello;
   /** Whether a node is a member now. */
   readonly isMember: (nodeId: string) => boolean;
+  /** See `refusalOf`. */
+  readonly admit?: Admit;
 }
 
 /** Bounds of the answering side. */
@@ -50,7 +52,7 @@ export class GossipServer {
     }
     this.#streams.set(stream, undefined);
     let greeted = false;
-    const { env, exchange, hello, isMember } = this.#dependencies;
+    const { env, exchange, hello, isMember, admit } = this.#dependencies;
     const { counted, codec } = exchange;
     const end = (): void => {
       timer.cancel();
@@ -62,7 +64,7 @@ export class GossipServer {
     const receive = (frame: Uint8Array): void => {
       const request = codec.decodeRequest(frame);
       const isFirst = !greeted;
-      const refusal = isFirst ? refusalOf(request.hello, hello(), isMember, stream) : undefined;
+      const refusal = isFirst ? refusalOf(request.hello, hello(), isMember, stream, admit) : undefined;
       if (refusal === undefined) {
         if (isFirst) this.#streams.set(stream, request.hello?.nodeId);
         greeted = true;

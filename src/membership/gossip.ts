@@ -192,7 +192,7 @@ export class Gossip {
       }
       if (this.#conversations.size >= this.#options.streamsMax) return undefined;
     }
-    const stream = this.#dependencies.network.dial({ host: peer.host, port: peer.port }, 'gossip');
+    const stream = this.#dependencies.network.dial(peer, 'gossip');
     const conversation: Conversation = { peer, stream, greeted: false, askedMs: undefined, usedMs: 0 };
     const isCurrent = (): boolean => this.#conversations.get(peer.node) === conversation;
     stream.onFrame((frame) => {

@@ -3,7 +3,7 @@
 import type { Env } from '../env/env.ts';
 import type { FrameStream } from '../env/network.ts';
 import { HeartbeatRequest, HeartbeatResponse, type Hello } from '../gen/kindred/peer/v1/peer.ts';
-import { refusalOf } from '../peer-link/hello.ts';
+import { type Admit, refusalOf } from '../peer-link/hello.ts';
 import { probesMax } from './heartbeat.ts';
 import type { StoreWitness } from './store-witness.ts';
 import type { StoredMarks } from './stored-marks.ts';
@@ -15,6 +15,8 @@ export interface HeartbeatServerDependencies {
   readonly hello: () => Hello;
   /** Whether a node is a member now. */
   readonly isMember: (nodeId: string) => boolean;
+  /** See `refusalOf`. */
+  readonly admit?: Admit;
   /** Called for every caller whose greeting shows that it must not talk to this node. */
   readonly onMismatch?: (hello: Hello) => void;
   /** This node's hybrid clock, in microseconds. */
@@ -89,9 +91,9 @@ export class HeartbeatServer {
         end();
         return;
       }
-      const { hello, isMember, witness, outdated: outdatedOf } = this.#dependencies;
+      const { hello, isMember, admit, witness, outdated: outdatedOf } = this.#dependencies;
       const greeted = caller !== undefined;
-      const mismatch = greeted ? undefined : refusalOf(request.hello, hello(), isMember, stream);
+      const mismatch = greeted ? undefined : refusalOf(request.hello, hello(), isMember, stream, admit);
       if (mismatch !== undefined && request.hello !== undefined)
         this.#dependencies.onMismatch?.(request.hello);
       const judged = greeted || mismatch !== undefined ? undefined : request.hello;

@@ -214,7 +214,7 @@ export class Heartbeat {
 
   #dial(): void {
     const { network, env } = this.#dependencies;
-    const stream = network.dial(this.#options.address, 'control');
+    const stream = network.dial({ ...this.#options.address, node: this.#options.peer }, 'control');
     this.#stream = stream;
     this.#greeted = undefined;
     this.#writable = true;

@@ -10,6 +10,7 @@ import type { Env } from '../env/env.ts';
 import type { FrameStream, Network } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { Admit } from '../peer-link/hello.ts';
 import { Heartbeat } from './heartbeat.ts';
 import { HeartbeatServer } from './heartbeat-server.ts';
 import type { AccrualLiveness } from './liveness.ts';
@@ -26,6 +27,8 @@ export interface HeartbeatsDependencies {
   readonly detector: AccrualLiveness;
   /** The mark that this node's store holds on stable storage. */
   readonly storedMark: () => number;
+  /** See `refusalOf`. */
+  readonly admit: Admit;
   /** A peer has proof that this node's store was put back to an earlier state. */
   readonly onSetBack: (reason: string) => void;
   /** Called for every store that greets. Returns why it is older than what has been forgotten here, or `undefined`. */
@@ -82,6 +85,7 @@ export class Heartbeats {
       env,
       hello,
       isMember: (id) => layout.isMember(id),
+      admit: dependencies.admit,
       onMismatch,
       hybridMicros: () => clock.now,
       witness: this.witness,

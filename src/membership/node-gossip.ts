@@ -4,11 +4,13 @@
  */
 
 import type { GossipConfig } from '../config/config.ts';
+import { encodeAddress } from '../core/layout/member-address.ts';
 import { GossipState, type MemberNews } from '../core/membership/gossip-state.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { FrameStream, Network } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { Admit } from '../peer-link/hello.ts';
 import { Gossip, type GossipPeer } from './gossip.ts';
 import { GossipCodec } from './gossip-codec.ts';
 import { type GossipCounters, GossipExchange } from './gossip-exchange.ts';
@@ -30,8 +32,12 @@ export interface NodeGossipDependencies {
   /** Facts that change while the node runs, by key: `load`, `hints`. Asked for every few seconds. */
   readonly facts?: () => Readonly<Record<string, string>>;
   readonly onRefused?: (node: string, reason: string) => void;
+  /** See `refusalOf`. */
+  readonly admit?: Admit;
 }
 
+/** The gossip entry in which a node publishes its address. */
+export const addressEntry = 'address';
 /** How many seeds to use if none are configured: the first members by id, the same everywhere. */
 const seedsDefault = 3;
 /** How often facts are sent. Less often in large clusters, because each fact goes to every node. */
@@ -80,6 +86,7 @@ export class NodeGossip {
       exchange: this.#exchange,
       hello,
       isMember: (node) => layout.isMember(node),
+      ...(dependencies.admit !== undefined && { admit: dependencies.admit }),
     });
     this.#gossip = new Gossip(
       {
@@ -163,9 +170,9 @@ export class NodeGossip {
   }
 
   #tellAboutSelf(softwareVersion: string): void {
-    const { host, clientPort, peerPort, httpPort, zone } = this.#dependencies.layout.self;
-    this.state.set('address', `${host} ${clientPort} ${peerPort} ${httpPort}`);
-    this.state.set('zone', zone);
+    const { self } = this.#dependencies.layout;
+    this.state.set(addressEntry, encodeAddress(self));
+    this.state.set('zone', self.zone);
     this.state.set('version', softwareVersion);
     this.state.set('layout', this.#dependencies.layoutDigest());
   }

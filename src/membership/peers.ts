@@ -5,10 +5,12 @@
 
 import type { Config, MemberConfig } from '../config/config.ts';
 import type { NodeId } from '../core/identity.ts';
+import type { MemberAddress } from '../core/layout/member-address.ts';
 import type { ProbeCounts } from '../core/membership/failure-detector.ts';
 import type { Timer } from '../env/env.ts';
 import type { FrameStream, Listener } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import type { Admit } from '../peer-link/hello.ts';
 import { PeerLink } from '../peer-link/peer-link.ts';
 import { PeerServer } from '../peer-link/peer-server.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
@@ -17,9 +19,13 @@ import { Heartbeats, type HeartbeatsDependencies, isWhereItWas } from './heartbe
 import { Joining, type JoiningDependencies } from './joining.ts';
 import { AccrualLiveness, type Liveness } from './liveness.ts';
 import { LivenessLog } from './liveness-log.ts';
-import { NodeGossip, type NodeGossipDependencies } from './node-gossip.ts';
+import { addressEntry, NodeGossip, type NodeGossipDependencies } from './node-gossip.ts';
+import { PeerLocator, type PeerLocatorDependencies } from './peer-locator.ts';
 
-export interface PeersDependencies extends JoiningDependencies, Omit<HeartbeatsDependencies, 'detector'> {
+export interface PeersDependencies
+  extends JoiningDependencies,
+    PeerLocatorDependencies,
+    Omit<HeartbeatsDependencies, 'detector' | 'admit'> {
   /** A digest of the configuration in greetings. */
   readonly layoutDigest: () => string;
   /** See `PeerServerDependencies`. */
@@ -68,6 +74,8 @@ export class Peers {
   readonly #livenessLog: LivenessLog;
   readonly #heartbeats: Heartbeats;
   readonly #joining: Joining;
+  readonly #locator: PeerLocator;
+  readonly #admit: Admit = (hello, own) => this.#locator.admit(hello, own);
   /** Answer the calls of others, one server for each kind of link. None before the start. */
   #servers: readonly PeerServer[] = [];
   #listener: Listener | undefined;
@@ -79,11 +87,21 @@ export class Peers {
     this.#deps = dependencies;
     this.#config = config;
     const { env, layout, log } = dependencies;
+    // This comes first, because it restores the addresses that the other parts dial.
+    this.#locator = new PeerLocator(
+      dependencies,
+      {
+        processOf: (node) => (this.isUp(node as NodeId) ? this.link(node as NodeId).peer : undefined),
+        gossipedAddressOf: (node) => this.gossip.state.get(node, addressEntry),
+      },
+      config,
+    );
     this.#joining = new Joining(dependencies);
     this.#livenessLog = new LivenessLog(dependencies);
     this.gossip = new NodeGossip(
       {
         ...dependencies,
+        admit: this.#admit,
         stateOf: (node) => this.#detector.state(node),
         // The other channels log this as an error, with what differs.
         onRefused: (node, reason) =>
@@ -109,9 +127,13 @@ export class Peers {
       this.gossip.partnersChanged();
       this.#livenessLog.changed(change);
     });
-    this.#detector.onChange(() => this.#viewChanged());
+    this.#detector.onChange(({ node }) => this.#stateChanged(node));
+    this.gossip.onNews((news) => {
+      for (const { node, entries } of news)
+        if (entries.some(({ key }) => key === addressEntry)) this.#locator.search(node);
+    });
     this.#heartbeats = new Heartbeats(
-      { ...dependencies, detector: this.#detector },
+      { ...dependencies, detector: this.#detector, admit: this.#admit },
       {
         opened: (node) => {
           this.#livenessLog.started(node);
@@ -128,6 +150,7 @@ export class Peers {
     this.#closedLink = this.#newLink('', { host: '', port: 0 }, 'background');
     this.#closedLink.close();
     for (const member of layout.others) this.#connect(member);
+    layout.onRelocation(() => this.#membersChanged());
     layout.onChange((map, before) => {
       this.#membersChanged();
       // Peers that refused the former greeting may accept the new one.
@@ -159,6 +182,7 @@ export class Peers {
     this.#joining.begin(this.#detector.watched, joinIntervals * this.#config.heartbeat.intervalMs);
     this.#heartbeats.start();
     this.gossip.start();
+    this.#locator.start();
   }
 
   /**
@@ -184,6 +208,7 @@ export class Peers {
   async stop(): Promise<void> {
     this.#state = 'stopped';
     this.#joining.stop();
+    this.#locator.close();
     this.#farewell?.cancel();
     this.#detector.close();
     this.gossip.close();
@@ -216,10 +241,14 @@ export class Peers {
     return this.#links.get(node)?.background ?? this.#closedLink;
   }
 
-  /** A new stream to a member, on which the cluster map can be asked for. */
-  joiningStream(node: NodeId): FrameStream {
-    const { host, peerPort: port } = this.#deps.layout.member(node);
-    return this.#deps.network.dial({ host, port }, 'joining');
+  /** A new stream on which the cluster map can be asked for. A node that is not a member needs an `address`. */
+  joiningStream(node: NodeId, address: MemberAddress = this.#deps.layout.member(node)): FrameStream {
+    return this.#deps.network.dial({ host: address.host, port: address.peerPort, node }, 'joining');
+  }
+
+  /** Problems with the addresses of peers that need an operator, one sentence each. */
+  get alarms(): readonly string[] {
+    return this.#locator.alarms;
   }
 
   /** What became of the probes that helpers were asked for, since the start. */
@@ -293,6 +322,14 @@ export class Peers {
     return needsJoined && !this.hasJoined ? 'the node is starting' : undefined;
   }
 
+  /** The peer's liveness or its data link has changed. */
+  #stateChanged(node: string): void {
+    this.#locator.search(node);
+    // A second process with this node id may have connected while the first one was not up.
+    if (this.#locator.isClaimedElsewhere(node)) for (const server of this.#servers) server.recheck();
+    this.#viewChanged();
+  }
+
   #viewChanged(): void {
     for (const listener of [...this.#onViewChange]) listener();
   }
@@ -308,7 +345,7 @@ export class Peers {
     this.#heartbeats.redial(node);
   }
 
-  /** The layout has another map. Members that stay where they are notice nothing. */
+  /** The layout has another map, or a member has moved. Members that stay where they are notice nothing. */
   #membersChanged(): void {
     if (this.#state === 'stopped') return;
     const { env, layout } = this.#deps;
@@ -326,6 +363,7 @@ export class Peers {
     }
     for (const member of layout.others) if (!this.#links.has(member.id)) this.#connect(member);
     if (gone.length > 0) this.#forget(gone);
+    this.#locator.membersChanged();
     // Called at the end of the tick, because its listeners ask parts of the node that learn of the map after this one.
     env.timers.endOfTick(() => this.#viewChanged());
   }
@@ -355,6 +393,7 @@ export class Peers {
         onUnexpected: (error) => log.error({ error }, 'a call of a peer failed unexpectedly'),
         hello,
         isMember: (id) => layout.isMember(id),
+        admit: this.#admit,
         layout,
         onNewerMap: (node) => this.#deps.onNewerMap(node as NodeId),
         setBack: (caller) => outdated(caller) ?? this.#heartbeats.witness.setBack(caller),
@@ -412,7 +451,7 @@ export class Peers {
         this.#isThere(id);
         if (this.#joining.isJudged) this.#joining.answered(id);
       } else this.#detector.channelBroken(id, 'data', state.message);
-      this.#viewChanged();
+      this.#stateChanged(id);
     });
     if (this.#state !== 'running') return;
     data.start();

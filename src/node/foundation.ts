@@ -9,7 +9,6 @@ import { loadHash64, rememberingLast } from '../env/xxhash.ts';
 import { ClusterLayout } from '../layout/cluster-layout.ts';
 import { type Logger, silentLogger } from '../observe/log.ts';
 import { Metrics } from '../observe/metrics.ts';
-import type { PeerAddress } from '../peer-link/peer-sockets.ts';
 import { BackgroundWork } from '../repair/background-work.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 import { type SecurePorts, securePorts } from './secure-ports.ts';
@@ -43,7 +42,7 @@ export async function layFoundation(config: Config, overrides: NodeOverrides): P
     env,
     log,
     metrics,
-    security: securePorts(config, { env, log, metrics, nodeAt: (address) => nodeAt(layout, address) }),
+    security: securePorts(config, { env, log, metrics, nodeAt: (address) => address.node }),
     layout,
     access: await wireAccess({ env, log, layout, metrics }, config),
     keyHash64: rememberingLast(hash64),
@@ -53,9 +52,4 @@ export async function layFoundation(config: Config, overrides: NodeOverrides): P
       { ...config.background, requestsInFlightMax: config.limits.requestsInFlightMax },
     ),
   };
-}
-
-/** The member that others reach at this peer address. */
-function nodeAt(layout: ClusterLayout, { host, port }: PeerAddress): string | undefined {
-  return layout.others.find((member) => member.host === host && member.peerPort === port)?.id;
 }

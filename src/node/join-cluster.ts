@@ -4,7 +4,8 @@ import { existsSync } from 'node:fs';
 import { type Config, ownMember } from '../config/config.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { softwareVersion } from '../config/software-version.ts';
-import { type ClusterMap, decodeMap, membersOf } from '../core/layout/cluster-map.ts';
+import { type ClusterMap, decodeMap, type MapMember, membersOf } from '../core/layout/cluster-map.ts';
+import { membersAt } from '../core/layout/member-address.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
 import type { Network } from '../env/network.ts';
@@ -128,7 +129,7 @@ function heardOf(config: Config, { map, hasServed }: Stored, joined: ClusterMap)
   // The data of a founding member are placed as map 1 says until the node follows the newer map.
   const text = JSON.stringify({ ...JSON.parse(joined.origin), node: config.node });
   const { cluster, members, buckets } = parseConfig({ file: { name: 'map 1 of the cluster', text } }).config;
-  return { config: { ...config, cluster, members, buckets }, joined };
+  return { config: { ...config, cluster, members: withOwnAddress(config, members), buckets }, joined };
 }
 
 /**
@@ -162,9 +163,14 @@ function underMap(config: Config, map: ClusterMap): Config {
   return {
     ...config,
     cluster: { id, replication, partitions },
-    members: membersOf(map),
+    members: withOwnAddress(config, membersOf(map)),
     buckets: present.buckets,
   };
+}
+
+/** The configuration decides where this node listens, because the node may have moved since the map was made. */
+function withOwnAddress(config: Config, members: readonly MapMember[]): readonly MapMember[] {
+  return membersAt(members, ({ id }) => (id === config.node ? ownMember(config) : undefined));
 }
 
 /** What the data directory says. Without a map, the directory is new, or its cluster has never changed. */

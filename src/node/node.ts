@@ -19,6 +19,7 @@ import type { Config } from '../config/config.ts';
 import { plainPorts } from '../config/tls-config.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import type { NodeId } from '../core/identity.ts';
+import { hasTransferredAllData } from '../core/layout/removal.ts';
 import type { Timer } from '../env/env.ts';
 import { descriptors } from '../gen/descriptors.ts';
 import { type HttpPort, type Readiness, startHttp } from '../observe/http.ts';
@@ -70,8 +71,10 @@ export class Node {
     this.metrics = parts.metrics;
     parts.store.onFailure((error) => this.#failed.resolve(error));
     const { layout } = parts;
-    layout.onChange(() => {
-      if (!layout.isMember(layout.self.id)) this.#removed.resolve();
+    layout.onChange((map, before) => {
+      const { id } = layout.self;
+      // Otherwise the store stops with an error (wire-peers.ts).
+      if (!layout.isMember(id) && hasTransferredAllData(id, map, before)) this.#removed.resolve();
     });
   }
 

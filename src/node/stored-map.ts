@@ -10,6 +10,7 @@ import type { NodeId } from '../core/identity.ts';
 import { type ClusterMap, decodeMap, encodeMap, membersOf } from '../core/layout/cluster-map.ts';
 import { bucketsToForget } from '../core/layout/deleted-buckets.ts';
 import { formatOfMap } from '../core/layout/map-format.ts';
+import { membersAt } from '../core/layout/member-address.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import { IdentityError } from '../storage/identity-format.ts';
 import type { IdentityStore } from '../storage/identity-store.ts';
@@ -50,7 +51,11 @@ export async function adoptStoredMap(
   layout.adopt(map);
   // A node that joined has taken them from the map.
   if (joined !== undefined) return;
-  const { members, buckets } = map.present;
+  const { buckets } = map.present;
+  // Addresses are left out of the comparison, because the configured ones are still used to find members.
+  const members = membersAt(map.present.members, ({ id }) =>
+    config.members.find((member) => member.id === id),
+  );
   const { cluster } = config;
   const differences = configurationDifferences(
     canonicalConfiguration(config),

@@ -7,6 +7,7 @@ import { MalformedError } from '../core/binary.ts';
 import type { NodeId } from '../core/identity.ts';
 import { bucketsToForget } from '../core/layout/deleted-buckets.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
+import { keyRecoveryAdvice } from '../core/layout/recovery-advice.ts';
 import { NotLeadingError } from '../core/linearizable/not-leading.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { KeyLed } from '../gen/kindred/peer/v1/peer.ts';
@@ -91,6 +92,7 @@ export function wireLinearizable(
     partitions: layout.partitions,
     leaders,
     linkOf: (node) => peers.link(node),
+    recoveryAdvice: (replicas) => keyRecoveryAdvice(layout.map, replicas, storeOf),
   });
   const keyUpkeep: KeyUpkeep = new KeyUpkeep({
     env,

@@ -3,6 +3,8 @@
 import type { Config } from '../config/config.ts';
 import { softwareVersion } from '../config/software-version.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
+import { encodeAddress } from '../core/layout/member-address.ts';
+import { hasTransferredAllData } from '../core/layout/removal.ts';
 import { tokenText } from '../core/layout/token.ts';
 import { newestAgreedFormat } from '../core/membership/storage-format.ts';
 import type { FrameStream, Network } from '../env/network.ts';
@@ -21,6 +23,7 @@ import {
   newestFormat,
 } from '../storage/identity-format.ts';
 import type { Foundation } from './foundation.ts';
+import { followMissedMap, type LearnFrom } from './missed-map.ts';
 import { isLost } from './stored-map.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
@@ -40,19 +43,14 @@ export function wirePeers(
     readonly network?: Network | undefined;
     readonly newestFormat?: number | undefined;
     /** See `PeersDependencies`. */
-    readonly onNewerMap: (node: NodeId) => Promise<void> | undefined;
+    readonly onNewerMap: LearnFrom;
     readonly onJoining: (stream: FrameStream) => void;
   },
 ): Peers {
   const { env, log, layout, admission } = foundation;
   const { identity } = store;
-  // Computed once for each text, because a cluster exchanges many greetings.
-  let digested = { text: '', digest: '' };
-  const layoutDigest = (): string => {
-    const text = layout.map.origin;
-    if (text !== digested.text) digested = { text, digest: tokenText(layout.hash64(Buffer.from(text))) };
-    return digested.digest;
-  };
+  const digests = digestsOf(layout);
+  const address = encodeAddress(layout.self);
   const reads = options.newestFormat ?? newestFormat;
   const hello = (): Hello => ({
     ...compatibilityOf({ holds: identity.format, reads }),
@@ -68,6 +66,8 @@ export function wirePeers(
     formerMark: identity.former?.mark ?? 0,
     // Map 1 is left out, so that an earlier release sees the same greeting as its own.
     mapNumber: layout.version === 1 ? 0 : layout.version,
+    address,
+    layoutDigest: digests().withoutAddresses,
   });
   const peers: Peers = new Peers(
     {
@@ -87,7 +87,7 @@ export function wirePeers(
       onNewerMap: options.onNewerMap,
       onJoining: options.onJoining,
       ...stopsOfStore(foundation, store, options.onNewerMap),
-      onMismatch: (caller) => missedMap(foundation, store, caller, options.onNewerMap),
+      onMismatch: (caller) => void followMissedMap(foundation, store, caller, options.onNewerMap),
       outdated: (peer) => {
         if (isLost(layout.map, peer))
           return `the data of ${peer.nodeId} are those of a node that the cluster has removed or given up: others have taken its place`;
@@ -97,7 +97,9 @@ export function wirePeers(
       },
       knownMarks: judged.log.knownMarks(),
       ...judgesOf(store, layout),
-      layoutDigest,
+      layoutDigest: () => digests().whole,
+      lastStoreOf: (node) => judged.log.lastStoreOf(nodeId(node)),
+      savedAddresses: savedAddressesOf(foundation, store),
       // Rounded, because each change is sent to every node.
       facts: () => ({
         load: String(powerOfTwo(admission.requests)),
@@ -208,10 +210,15 @@ function stopsOfStore(
     const { replicaId, former } = identity;
     return isLost(layout.map, { replicaId, formerReplicaId: former?.replicaId ?? 0 });
   };
-  layout.onChange(() => {
-    // A node that is no longer a member ends by itself.
-    if (!layout.isMember(layout.self.id) || !isOwnLost()) return;
-    const message = `${layout.self.id} was declared lost, and its data must not come back: start it with an empty data directory`;
+  layout.onChange((map, before) => {
+    const { id } = layout.self;
+    const isMember = layout.isMember(id);
+    // A node that has left in an orderly way exits without an error (`Node.removed`).
+    if (isMember ? !isOwnLost() : hasTransferredAllData(id, map, before)) return;
+    const message = isMember
+      ? `${id} was declared lost, and its data must not come back: start it with an empty data directory`
+      : `${id} was removed from ${map.clusterId} while it was unreachable. If it was declared lost, the cluster does not have the ` +
+        'writes that only this node received. To add the node again, start it with an empty data directory and --join';
     identity.suspend(new EngineError('left-behind', message)).catch(onFailed);
   });
   const outdate = (reason: string): void => {
@@ -239,25 +246,39 @@ function stopsOfStore(
   };
 }
 
-/**
- * A caller that is refused may know a newer map than this node. If it is not a member here, it cannot be asked, so the known
- * members are. A node that knows no other member would go on to acknowledge writes alone.
- */
-function missedMap(
-  { log, layout }: Foundation,
+function savedAddressesOf(
+  { log }: Foundation,
   { identity }: DataStore,
-  caller: Hello,
-  learnFrom: (node: NodeId) => Promise<void> | undefined,
-): void {
-  if (caller.clusterId !== layout.map.clusterId || caller.mapNumber <= layout.newest) return;
-  for (const { id } of layout.others) void learnFrom(id);
-  if (layout.others.length > 0) return;
-  const message =
-    `the cluster has changed its members, as ${caller.nodeId} says, and this node knows only itself: start it with --join and the address ` +
-    'of a member';
-  identity
-    .suspend(new EngineError('left-behind', message))
-    .catch((error: unknown) => log.error({ error }, 'the store could not be stopped in good order'));
+): NonNullable<PeersDependencies['savedAddresses']> {
+  // The listeners of the store report its failure and stop the node.
+  const onFailed = (error: unknown): void => log.debug({ error }, 'could not save the addresses of peers');
+  return {
+    text: identity.peerAddresses,
+    save: (text) => void identity.savePeerAddresses(text).catch(onFailed),
+  };
+}
+
+/** Returns a function that gives the digests of the configuration in handshakes. */
+function digestsOf(
+  layout: ClusterLayout,
+): () => { readonly whole: string; readonly withoutAddresses: string } {
+  // Computed once for each text, because a cluster exchanges many greetings.
+  let digested = { text: '', whole: '', withoutAddresses: '' };
+  const digestOf = (text: string): string => tokenText(layout.hash64(Buffer.from(text)));
+  return () => {
+    const text = layout.map.origin;
+    if (text !== digested.text)
+      digested = { text, whole: digestOf(text), withoutAddresses: digestOf(withoutAddresses(text)) };
+    return digested;
+  };
+}
+
+/** A canonical configuration without the fields that say where members are reached. */
+function withoutAddresses(configuration: string): string {
+  const fields = ['host', 'client_port', 'peer_port', 'http_port'];
+  return JSON.stringify(JSON.parse(configuration), (key, value: unknown) =>
+    fields.includes(key) ? undefined : value,
+  );
 }
 
 /** The next power of two that is no less; 0 for 0. */

@@ -2,11 +2,13 @@
 
 import { softwareVersion } from '../config/software-version.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
-import { type ClusterMap, decodeMap } from '../core/layout/cluster-map.ts';
+import { type ClusterMap, decodeMap, membersOf } from '../core/layout/cluster-map.ts';
+import { encodeAddress, type MemberAddress } from '../core/layout/member-address.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { isOfLostPart } from '../core/layout/recovered-map.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import { unthrottled } from '../core/repair/throttle.ts';
+import type { FrameStream } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../membership/peers.ts';
 import { askForMap } from '../reconfiguration/ask-for-map.ts';
@@ -29,8 +31,11 @@ export interface ReconfigurationParts {
   readonly reconfiguration: Reconfiguration;
   readonly changePart: ChangePart;
   readonly waitingNodes: WaitingNodes;
-  /** Takes over the map of another member, which is newer than this node's. Also resolves if the member does not answer. */
-  readonly learnFrom: (node: NodeId) => Promise<void>;
+  /**
+   * Takes over the map of another node, which is newer than this node's. Also resolves if the node does not answer. With `address`,
+   * the node need not be a member in this node's map.
+   */
+  readonly learnFrom: (node: NodeId, address?: MemberAddress) => Promise<void>;
 }
 
 const mapTimeoutMs = 3_000;
@@ -112,13 +117,14 @@ export function wireReconfiguration(
     onError,
   });
   layout.onChange((map, before) => logMap(foundation, map, before));
-  const asked = new Map<NodeId, Promise<void>>();
+  const asked = new Map<string, Promise<void>>();
+  const askOn = (stream: FrameStream, timeoutMs: number): Promise<ClusterMap | undefined> => {
+    const about = { self: layout.self, clusterId: layout.map.clusterId, softwareVersion };
+    return askForMap(stream, about, { timers: env.timers, timeoutMs });
+  };
   const askFor = (node: NodeId, timeoutMs = mapTimeoutMs): Promise<ClusterMap | undefined> => {
     const link = peers.link(node);
-    if (!link.connected) {
-      const about = { self: layout.self, clusterId: layout.map.clusterId, softwareVersion };
-      return askForMap(peers.joiningStream(node), about, { timers: env.timers, timeoutMs });
-    }
+    if (!link.connected) return askOn(peers.joiningStream(node), timeoutMs);
     return new Promise((resolve) =>
       link.call({ $case: 'tellMap', value: { map: '' } }, timeoutMs, (outcome) => {
         const isTold = outcome.kind === 'reply' && outcome.reply.$case === 'toldMap';
@@ -126,18 +132,31 @@ export function wireReconfiguration(
       }),
     );
   };
-  const learnFrom = (node: NodeId): Promise<void> => {
-    const asking = asked.get(node);
-    if (asking !== undefined || !layout.isMember(node)) return asking ?? Promise.resolve();
-    const learning = askFor(node)
+  /** Asks each source once at a time. */
+  const learn = (source: string, ask: () => Promise<ClusterMap | undefined>): Promise<void> => {
+    const asking = asked.get(source);
+    if (asking !== undefined) return asking;
+    const learning = ask()
       .then(async (map) => {
         if (map === undefined || map.number <= layout.version) return;
         if (!isOfLostPart(map, layout.map, identity.replicaId)) await reconfiguration.keeper.take(map);
       })
       .catch(onError)
-      .finally(() => asked.delete(node));
-    asked.set(node, learning);
+      .finally(() => asked.delete(source));
+    asked.set(source, learning);
     return learning;
+  };
+  const learnFromStranger = (node: NodeId, address: MemberAddress): Promise<void> =>
+    learn(`${node} ${encodeAddress(address)}`, async () => {
+      const map = await askOn(peers.joiningStream(node, address), mapTimeoutMs);
+      if (map === undefined || map.partitions !== layout.partitions) return undefined;
+      // The stranger may belong to another cluster with the same id. A store with data follows only the cluster it came from.
+      const isEmpty = identity.openedAtMark === 0 && membersOf(map).some(({ id }) => id === layout.self.id);
+      return isEmpty || map.origin === layout.map.origin ? map : undefined;
+    });
+  const learnFrom = (node: NodeId, address?: MemberAddress): Promise<void> => {
+    if (address !== undefined) return learnFromStranger(node, address);
+    return layout.isMember(node) ? learn(node, () => askFor(node)) : Promise.resolve();
   };
   return { reconfiguration, changePart, waitingNodes, learnFrom };
 }

@@ -93,7 +93,7 @@ export async function wireNode(
   const peers = wirePeers(foundation, replica, config, {
     startedAtMicros,
     ...overrides,
-    onNewerMap: (node) => follow?.learnFrom(node),
+    onNewerMap: (node, address) => follow?.learnFrom(node, address),
     onJoining: (stream) => follow?.waitingNodes.accept(stream),
   });
   const onUnexpected = (error: unknown): void => log.error({ error }, 'a replica call failed unexpectedly');

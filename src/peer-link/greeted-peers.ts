@@ -7,7 +7,7 @@
 import { isSameProcess, startedBefore } from '../core/membership/store-process.ts';
 import type { FrameStream } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import { refusalOf } from './hello.ts';
+import { type Admit, refusalOf } from './hello.ts';
 
 /** What the decision about a greeting depends on. */
 export interface GreetedPeersDependencies {
@@ -15,6 +15,8 @@ export interface GreetedPeersDependencies {
   readonly hello: () => Hello;
   /** Whether a node id is in the configuration. */
   readonly isMember: (nodeId: string) => boolean;
+  /** See `refusalOf`. */
+  readonly admit?: Admit;
   /** Why the caller's data store must have been put back to an earlier state. `undefined`: it was not. */
   readonly setBack?: (hello: Hello) => string | undefined;
   /**
@@ -59,7 +61,7 @@ export class GreetedPeers<Stream extends GreetedStream> {
   /** Returns the reason to refuse the caller. `undefined`: the caller was accepted. */
   greet(incoming: Stream, hello: Hello | undefined): string | undefined {
     const { hello: self, isMember, onGreeted, onMismatch, onRefused, setBack } = this.#dependencies;
-    let reason = refusalOf(hello, self(), isMember, incoming);
+    let reason = refusalOf(hello, self(), isMember, incoming, this.#dependencies.admit);
     if (reason !== undefined && hello !== undefined) onMismatch?.(hello);
     // The control channel tells the caller that it must stop. Here it is only prevented from handing out dots.
     if (reason === undefined && hello !== undefined) reason = setBack?.(hello);

@@ -14,15 +14,19 @@ const valueCharactersShown = 80;
 /** Deeper than any configuration, as protection against what a stranger may send. */
 const depthMax = 32;
 
+/** Returns the reason to reject a member's handshake, or `undefined` to accept it. `own` is this node's handshake. */
+export type Admit = (hello: Hello, own: Hello) => string | undefined;
+
 /**
  * Why `self` must not talk to the node that sent `hello`. `undefined`: it may. `isMember` tells whether a node id is in the
- * configuration of `self`, and `stream` who is at its other end.
+ * configuration of `self`, and `stream` who is at its other end. `admit` decides about a member that has passed all other checks.
  */
 export function refusalOf(
   hello: Hello | undefined,
   self: Hello,
   isMember: (nodeId: string) => boolean,
   stream: Pick<FrameStream, 'impostor'>,
+  admit?: Admit,
 ): string | undefined {
   if (hello === undefined) return 'the first frame has no hello';
   const impostor = stream.impostor?.(hello.nodeId);
@@ -42,14 +46,15 @@ export function refusalOf(
   if (!isMember(hello.nodeId)) {
     return `${caller} is not a member in the configuration of ${quoted(self.nodeId)}`;
   }
-  if (hello.configuration !== self.configuration) {
+  const isSameLayout = hello.layoutDigest !== undefined && hello.layoutDigest === self.layoutDigest;
+  if (hello.configuration !== self.configuration && !isSameLayout) {
     const differences = configurationDifferences(
       { node: self.nodeId, configuration: self.configuration },
       { node: hello.nodeId, configuration: hello.configuration },
     );
     return `configurations differ: ${differences.join('; ')}`;
   }
-  return undefined;
+  return admit?.(hello, self);
 }
 
 /** The node that was dialled, and this node's own greeting. */

@@ -261,7 +261,7 @@ export class PeerConnection {
   #dial(): void {
     const { network, env, layoutVersion, hello } = this.#deps;
     const { address, channel, helloTimeoutMs } = this.#options;
-    const stream = network.dial(address, channel);
+    const stream = network.dial({ ...address, node: this.#options.peer }, channel);
     const timer = env.timers.after(helloTimeoutMs, () => {
       this.#abandon(stream, 'silent', `no greeting from ${this.#address()} in ${helloTimeoutMs} ms`);
     });

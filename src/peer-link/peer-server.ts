@@ -73,7 +73,12 @@ export class PeerServer {
     for (const stream of [...this.#streams]) {
       const { hello } = stream;
       if (hello === undefined) continue;
-      if (incompatibility(hello, own) !== undefined || !this.#dependencies.isMember(hello.nodeId))
+      const { isMember, admit } = this.#dependencies;
+      if (
+        incompatibility(hello, own) !== undefined ||
+        !isMember(hello.nodeId) ||
+        admit?.(hello, own) !== undefined
+      )
         stream.close();
     }
   }

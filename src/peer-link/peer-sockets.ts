@@ -8,6 +8,8 @@ import { connect, createServer, type Server, type Socket } from 'node:net';
 export interface PeerAddress {
   readonly host: string;
   readonly port: number;
+  /** The member that is expected at the address, if the caller knows it. */
+  readonly node?: string;
 }
 
 export interface PeerSockets {

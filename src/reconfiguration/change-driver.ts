@@ -11,6 +11,7 @@ import { hasNamesInUse, mapWithFreeNames } from '../core/layout/deleted-buckets.
 import { hasLinearizableBuckets } from '../core/layout/voting-stores.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { AddressRecorder } from './address-recorder.ts';
 import type { MemberReports } from './member-reports.ts';
 import type { NextMap } from './next-map.ts';
 
@@ -19,6 +20,7 @@ export interface ChangeDriverDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map'>;
   readonly next: NextMap;
   readonly reports: MemberReports;
+  readonly addresses: AddressRecorder;
   /** The replica id of this node's store. */
   readonly store: number;
   readonly isUp: (node: NodeId) => boolean;
@@ -58,6 +60,7 @@ export class ChangeDriver {
     const delayMs = lookMs * (1 + random.fraction() / 2);
     this.#timer = timers.after(delayMs, () => {
       this.#lookIfDue()
+        .then(() => (this.#closed ? undefined : this.#deps.addresses.record()))
         .catch(this.#deps.onError)
         .finally(() => this.#plan());
     });

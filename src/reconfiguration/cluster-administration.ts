@@ -17,6 +17,7 @@ import { type ChangeRequest, planChange } from '../core/layout/change-plan.ts';
 import { abortChange, beginChange, type MapDraft, nextStepOf } from '../core/layout/change-steps.ts';
 import { type ClusterMap, type MapMember, membersOf } from '../core/layout/cluster-map.ts';
 import { formatOfMap } from '../core/layout/map-format.ts';
+import { clusterRecoveryAdvice } from '../core/layout/recovery-advice.ts';
 import type { ChangeProgress, Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import { newestFormatOf } from '../peer-link/compatibility.ts';
@@ -41,7 +42,7 @@ import type { PlannedChanges } from './planned-changes.ts';
 export interface AdministrationDependencies {
   /** Of this node's store. All members have the same format. */
   readonly identity: { readonly format: number; readonly replicaId: number };
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'hash64'>;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'locatedMap' | 'hash64'>;
   readonly next: NextMap;
   readonly reports: MemberReports;
   readonly observer: ChangeObserver;
@@ -71,7 +72,7 @@ export class ClusterAdministration implements Administration {
     const { map } = layout;
     const request = this.#requestOf(wish);
     if ('kind' in request) return request;
-    const planned = planChange(map, request, layout.hash64);
+    const planned = planChange(layout.locatedMap, request, layout.hash64);
     if (planned.kind === 'refused') return planned;
     const { id } = plans.add(map, request);
     const notes = [...planned.notes, ...this.#awayNotes(wish)];
@@ -104,7 +105,7 @@ export class ClusterAdministration implements Administration {
       const reason = `plan ${planId} was made for map ${plan.mapNumber}, and the cluster has map ${map.number}: plan again`;
       return refused('state', reason);
     }
-    const planned = planChange(map, plan.request, layout.hash64);
+    const planned = planChange(layout.locatedMap, plan.request, layout.hash64);
     if (planned.kind === 'refused') return planned;
     const { lost = [] } = plan.request;
     // What a node has copied for an earlier plan is out of date when the node joins again.
@@ -140,7 +141,7 @@ export class ClusterAdministration implements Administration {
 
   async status(): Promise<ClusterStatus> {
     const { layout, reports, observer, waiting } = this.#deps;
-    const { map } = layout;
+    const map = layout.locatedMap;
     const answers = await reports.ask(map);
     const present = new Set(map.present.members.map(({ id }) => id));
     const other = new Set((map.change?.other ?? map.present).members.map(({ id }) => id));
@@ -215,7 +216,14 @@ export class ClusterAdministration implements Administration {
       const then = mayFollow
         ? 'It may still happen: look at the status before you try again'
         : 'Nothing has changed: try again';
-      const refusal = refused('unreachable', `the change was not decided, because ${reason}. ${then}`);
+      const { layout, identity, greetingOf } = this.#deps;
+      const recovery = clusterRecoveryAdvice(layout.map, (node) =>
+        node === layout.self.id ? identity.replicaId : greetingOf(node)?.replicaId,
+      );
+      const refusal = refused(
+        'unreachable',
+        `the change was not decided, because ${reason}. ${recovery ?? then}`,
+      );
       return mayFollow ? { ...refusal, mayFollow } : refusal;
     }
     if (outcome.isOwn) return { kind: 'decided', map: outcome.map };

@@ -7,6 +7,7 @@ import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import type { IdentityStore } from '../storage/identity-store.ts';
+import { AddressRecorder } from './address-recorder.ts';
 import type { Administration } from './administration.ts';
 import { ChangeDriver } from './change-driver.ts';
 import { ClusterAdministration } from './cluster-administration.ts';
@@ -67,6 +68,7 @@ export class Reconfiguration {
       layout,
       next,
       reports: new MemberReports(calls, monotonicMs),
+      addresses: new AddressRecorder({ monotonicMs, layout, next, greetingOf }),
       store,
       isUp: (node) => node === self || greetingOf(node) !== undefined,
       onError: dependencies.onError,

@@ -7,6 +7,7 @@ import { type ClusterMap, decodeMap, type MapMember, membersOf } from '../core/l
 import type { Env } from '../env/env.ts';
 import type { FrameStream, Network } from '../env/network.ts';
 import { WaitRequest, WaitResponse } from '../gen/kindred/peer/v1/peer.ts';
+import { identify } from '../peer-link/identify.ts';
 
 /** Why the node cannot become a member as it is. */
 export class JoinError extends Error {
@@ -65,6 +66,7 @@ class WaitToJoin {
   readonly #streams = new Map<string, FrameStream>();
   readonly #told = new Set<string>();
   #newest: ClusterMap | undefined;
+  #cancelProbe: (() => void) | undefined;
   #closed = false;
 
   constructor(dependencies: { readonly env: Env; readonly network: Network }, options: WaitToJoinOptions) {
@@ -79,6 +81,7 @@ class WaitToJoin {
 
   close(): void {
     this.#closed = true;
+    this.#cancelProbe?.();
     for (const stream of this.#streams.values()) stream.close();
   }
 
@@ -124,14 +127,26 @@ class WaitToJoin {
       // The node waits at every member, so that each of them can plan to add it.
       for (const { host, peerPort } of members) this.#dial({ host, port: peerPort });
     } else if (member.host === self.host && member.peerPort === self.peerPort) this.#found.resolve(map);
-    else {
-      const { id, host, peerPort } = member;
-      this.#found.reject(
-        new JoinError(
-          `${id} is a member already, at ${host}:${peerPort}: choose another --node, or replace the member: ` +
-            `kindred cluster plan --replace ${id}=<name of this node>`,
-        ),
-      );
-    }
+    else if (isFirst) this.#takeOver(member, map);
+    // While this node waited, the cluster added another node with the same name.
+    else if (this.#cancelProbe === undefined) this.#found.reject(nameTaken(member));
   }
+
+  /** The map names this node at another address. The node has moved, unless the member still responds there. */
+  #takeOver(member: MapMember, map: ClusterMap): void {
+    const { network, env } = this.#deps;
+    const address = { host: member.host, port: member.peerPort };
+    this.#cancelProbe = identify({ network, timers: env.timers }, address, (hello) => {
+      if (hello?.nodeId === member.id && hello.clusterId === map.clusterId)
+        this.#found.reject(nameTaken(member));
+      else this.#found.resolve(map);
+    });
+  }
+}
+
+function nameTaken({ id, host, peerPort }: MapMember): JoinError {
+  return new JoinError(
+    `${id} is a member already, at ${host}:${peerPort}. To add a node, choose another --node. To move ${id} to this address, ` +
+      'stop the other process first',
+  );
 }

@@ -14,6 +14,8 @@ export interface WaitingNode extends MapMember {
 export interface WaitingNodesDependencies {
   readonly layout: {
     readonly map: ClusterMap;
+    /** See `ClusterLayout`. */
+    readonly locatedMap?: ClusterMap;
     onChange(listener: () => void): void;
   };
 }
@@ -78,7 +80,10 @@ export class WaitingNodes {
   }
 
   #tellMap(stream: FrameStream): void {
-    stream.send(WaitResponse.encode({ refusal: '', map: encodeMap(this.#layout.map) }).finish());
+    const { map, locatedMap = map } = this.#layout;
+    // New addresses are recorded only from map 2 on. Map 1 is never stored, so it may differ from node to node.
+    const text = encodeMap(map.number === 1 ? locatedMap : map);
+    stream.send(WaitResponse.encode({ refusal: '', map: text }).finish());
   }
 }
 

@@ -138,7 +138,7 @@ export interface Hello {
   replicaId: number;
   /**
    * Canonical JSON of everything that all nodes must agree on: members, zones, weights, N, Q, buckets.
-   * Another one: refused.
+   * Another one: refused, unless only addresses differ (see layout_digest).
    */
   configuration: string;
   /** The release it runs, for people. */
@@ -169,6 +169,15 @@ export interface Hello {
   newestStorageFormat: number;
   /** The number of the cluster map that the node serves by. 0: 1. */
   mapNumber: number;
+  /** Where the node listens: its host, client port, peer port and HTTP port, separated by spaces. Release 0.2.0 omits it. */
+  address?:
+    | string
+    | undefined;
+  /**
+   * A digest of `configuration` without the addresses of the members. Nodes with equal digests accept each other. Release 0.2.0
+   * omits it.
+   */
+  layoutDigest?: string | undefined;
 }
 
 /** The answer to Hello, in the first frame of the other direction. */
@@ -1667,6 +1676,8 @@ function createBaseHello(): Hello {
     storageFormat: 0,
     newestStorageFormat: 0,
     mapNumber: 0,
+    address: undefined,
+    layoutDigest: undefined,
   };
 }
 
@@ -1713,6 +1724,12 @@ export const Hello: MessageFns<Hello> = {
     }
     if (message.mapNumber !== 0) {
       writer.uint32(112).uint64(message.mapNumber);
+    }
+    if (message.address !== undefined) {
+      writer.uint32(122).string(message.address);
+    }
+    if (message.layoutDigest !== undefined) {
+      writer.uint32(130).string(message.layoutDigest);
     }
     return writer;
   },
@@ -1842,6 +1859,22 @@ export const Hello: MessageFns<Hello> = {
             message.mapNumber = longToNumber(reader.uint64());
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.layoutDigest = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1918,6 +1951,12 @@ export const Hello: MessageFns<Hello> = {
         : isSet(object.map_number)
         ? globalThis.Number(object.map_number)
         : 0,
+      address: isSet(object.address) ? globalThis.String(object.address) : undefined,
+      layoutDigest: isSet(object.layoutDigest)
+        ? globalThis.String(object.layoutDigest)
+        : isSet(object.layout_digest)
+        ? globalThis.String(object.layout_digest)
+        : undefined,
     };
   },
 
@@ -1965,6 +2004,12 @@ export const Hello: MessageFns<Hello> = {
     if (message.mapNumber !== 0) {
       obj.mapNumber = Math.round(message.mapNumber);
     }
+    if (message.address !== undefined) {
+      obj.address = message.address;
+    }
+    if (message.layoutDigest !== undefined) {
+      obj.layoutDigest = message.layoutDigest;
+    }
     return obj;
   },
 
@@ -1987,6 +2032,8 @@ export const Hello: MessageFns<Hello> = {
     message.storageFormat = object.storageFormat ?? 0;
     message.newestStorageFormat = object.newestStorageFormat ?? 0;
     message.mapNumber = object.mapNumber ?? 0;
+    message.address = object.address ?? undefined;
+    message.layoutDigest = object.layoutDigest ?? undefined;
     return message;
   },
 };

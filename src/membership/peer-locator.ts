@@ -1,0 +1,258 @@
+/**
+ * Finds members that have moved to another address, without a quorum.
+ *
+ * While a member is unreachable, this node tries every other address that it knows for the member: from the member's handshake,
+ * from gossip, from the configuration, from the cluster map, and the `--join` seeds. It switches only to an address at which the
+ * member has just responded, and never away from a process that is up. So an outdated source does no harm, and a second process
+ * with the same node id cannot take over from the first.
+ */
+
+import type { Config } from '../config/config.ts';
+import { membersOf } from '../core/layout/cluster-map.ts';
+import {
+  decodeAddress,
+  encodeAddress,
+  isSameAddress,
+  type MemberAddress,
+} from '../core/layout/member-address.ts';
+import { isSameProcess } from '../core/membership/store-process.ts';
+import type { Env } from '../env/env.ts';
+import type { Network } from '../env/network.ts';
+import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { Logger } from '../observe/log.ts';
+import { identify } from '../peer-link/identify.ts';
+
+export interface PeerLocatorDependencies {
+  readonly env: Env;
+  readonly network: Network;
+  readonly log: Logger;
+  readonly layout: ClusterLayout;
+  /** This node's handshake. */
+  readonly hello: () => Hello;
+  /** Called for a node that responds at a known address, but is not a member. It may have a newer cluster map. */
+  readonly onMismatch: (hello: Hello) => void;
+  /** The replica id of the last store that this node has seen of a member. */
+  readonly lastStoreOf?: (node: string) => number | undefined;
+  /** Keeps the addresses of moved members across restarts. */
+  readonly savedAddresses?: { readonly text: string | undefined; save(text: string): void };
+}
+
+/** What this node knows about its peers now. */
+export interface PeerView {
+  /** The process at the member's current address. `undefined`: the member is not up. */
+  processOf(node: string): Hello | undefined;
+  /** The address that the member has published by gossip. */
+  gossipedAddressOf(node: string): string | undefined;
+}
+
+type Endpoint = Pick<MemberAddress, 'host' | 'peerPort'>;
+
+/** The pause between two probes of one address. */
+const retryMs = 1_000;
+/** A rejected process reconnects more often than this, so the alarm lasts as long as the process runs. */
+const duplicateAlarmMs = 10_000;
+
+export class PeerLocator {
+  readonly #deps: PeerLocatorDependencies;
+  readonly #view: PeerView;
+  readonly #configured: ReadonlyMap<string, MemberAddress>;
+  readonly #seeds: readonly Endpoint[];
+  #mapped: ReadonlyMap<string, MemberAddress> = new Map();
+  /** The last address that each member has announced, if it differed from the one in use. */
+  readonly #announced = new Map<string, MemberAddress>();
+  /** By endpoint, the function that cancels the probe or the pause after it. */
+  readonly #probes = new Map<string, () => void>();
+  readonly #duplicates = new Map<string, { readonly hello: Hello; readonly atMs: number }>();
+  #saved: string;
+  #isRunning = false;
+
+  /** Applies the saved addresses to the layout. */
+  constructor(dependencies: PeerLocatorDependencies, view: PeerView, config: Config) {
+    this.#deps = dependencies;
+    this.#view = view;
+    this.#configured = new Map((config.founding ?? config).members.map((member) => [member.id, member]));
+    this.#seeds = config.join;
+    const { layout, savedAddresses } = dependencies;
+    this.#saved = savedAddresses?.text ?? '{}';
+    for (const [node, text] of Object.entries(JSON.parse(this.#saved) as Record<string, string>)) {
+      const address = decodeAddress(text);
+      if (address !== undefined && layout.isMember(node)) layout.relocate(node, address);
+    }
+  }
+
+  start(): void {
+    this.#isRunning = true;
+    this.membersChanged();
+  }
+
+  close(): void {
+    this.#isRunning = false;
+    for (const cancel of this.#probes.values()) cancel();
+  }
+
+  /** The cluster map or an address has changed. */
+  membersChanged(): void {
+    if (!this.#isRunning) return;
+    const { layout, savedAddresses } = this.#deps;
+    this.#mapped = new Map(membersOf(layout.map).map((member) => [member.id, member]));
+    for (const node of this.#announced.keys()) if (!layout.isMember(node)) this.#announced.delete(node);
+    const moved = [...layout.relocated].map(([node, address]) => [node, encodeAddress(address)]);
+    const text = JSON.stringify(Object.fromEntries(moved));
+    if (text !== this.#saved) savedAddresses?.save(text);
+    this.#saved = text;
+    this.#searchAll();
+  }
+
+  /**
+   * Notes the address in a member's handshake. Returns the reason to reject the handshake, or `undefined` to accept it. `own` is
+   * this node's handshake on the same channel.
+   */
+  admit(hello: Hello, own: Hello): string | undefined {
+    const { nodeId: node } = hello;
+    if (this.#isOfOtherCluster(hello, own)) {
+      return (
+        `"${node}" has an unknown data store and other member addresses than "${own.nodeId}", so it may belong to another cluster ` +
+        'with the same id. If it belongs to this cluster, configure the same members on both nodes'
+      );
+    }
+    const address = decodeAddress(hello.address);
+    if (address === undefined || isSameAddress(address, this.#deps.layout.member(node))) return undefined;
+    this.#announced.set(node, address);
+    this.search(node);
+    const duplicate = this.#duplicateText(hello);
+    if (duplicate !== undefined)
+      this.#duplicates.set(node, { hello, atMs: this.#deps.env.clock.monotonicMs() });
+    return duplicate;
+  }
+
+  /** Whether a process has claimed the member's id from another address than the one in use. */
+  isClaimedElsewhere(node: string): boolean {
+    const { layout } = this.#deps;
+    const address = this.#announced.get(node);
+    return address !== undefined && layout.isMember(node) && !isSameAddress(address, layout.member(node));
+  }
+
+  /** One sentence for each node id that two running processes claim. */
+  get alarms(): readonly string[] {
+    const sinceMs = this.#deps.env.clock.monotonicMs() - duplicateAlarmMs;
+    return [...this.#duplicates.values()].flatMap(({ hello, atMs }) =>
+      atMs < sinceMs ? [] : (this.#duplicateText(hello) ?? []),
+    );
+  }
+
+  /** Probes the other addresses at which the member may be. Call it whenever the member's state or a source has changed. */
+  search(node: string): void {
+    const { layout } = this.#deps;
+    if (!this.#isRunning || !layout.isMember(node) || node === layout.self.id) return;
+    const process = this.#view.processOf(node);
+    // A member that is up may still have a new client port, or a new name for the same machine.
+    const candidates = process === undefined ? this.#candidatesOf(node) : [decodeAddress(process.address)];
+    const current = layout.member(node);
+    for (const address of candidates) {
+      if (address !== undefined && !isSameAddress(address, current)) this.#probe(address);
+    }
+    if (process !== undefined) return;
+    for (const seed of this.#seeds) {
+      if (!layout.members.some((member) => isSameEndpoint(member, seed))) this.#probe(seed);
+    }
+  }
+
+  #searchAll(): void {
+    for (const { id } of this.#deps.layout.others) this.search(id);
+  }
+
+  #candidatesOf(node: string): readonly (MemberAddress | undefined)[] {
+    return [
+      this.#announced.get(node),
+      decodeAddress(this.#view.gossipedAddressOf(node)),
+      this.#configured.get(node),
+      this.#mapped.get(node),
+    ];
+  }
+
+  #probe(endpoint: Endpoint): void {
+    const name = textOf(endpoint);
+    if (this.#probes.has(name)) return;
+    const { network, env } = this.#deps;
+    const { timers } = env;
+    const cancel = identify(
+      { network, timers },
+      { host: endpoint.host, port: endpoint.peerPort },
+      (hello) => {
+        const pause = timers.after(retryMs, () => {
+          this.#probes.delete(name);
+          this.#searchAll();
+        });
+        this.#probes.set(name, () => pause.cancel());
+        if (hello !== undefined) this.#found(hello, endpoint);
+      },
+    );
+    this.#probes.set(name, cancel);
+  }
+
+  /** A node has responded at the endpoint. It need not be the one that this node was looking for. */
+  #found(hello: Hello, endpoint: Endpoint): void {
+    const { layout, log, onMismatch } = this.#deps;
+    const { nodeId: node } = hello;
+    const own = this.#deps.hello();
+    if (hello.clusterId !== own.clusterId || node === own.nodeId) return;
+    if (!layout.isMember(node)) {
+      onMismatch(hello);
+      return;
+    }
+    const process = this.#view.processOf(node);
+    if (this.#isOfOtherCluster(hello, own) || (process !== undefined && !isSameProcess(process, hello)))
+      return;
+    // Release 0.2.0 does not announce its address in the handshake.
+    const address =
+      decodeAddress(hello.address) ??
+      this.#candidatesOf(node).find(
+        (candidate) => candidate !== undefined && isSameEndpoint(candidate, endpoint),
+      );
+    const before = layout.member(node);
+    if (address === undefined || isSameAddress(address, before)) return;
+    if (!isSameEndpoint(address, endpoint)) {
+      this.#announced.set(node, address);
+      this.search(node);
+      return;
+    }
+    log.info(
+      { peer: node, clientPort: address.clientPort },
+      `${node} has a new address: ${textOf(address)} (was ${textOf(before)})`,
+    );
+    layout.relocate(node, address);
+  }
+
+  /**
+   * Two clusters may have the same id and node names, and differ only in their addresses. So a node whose first cluster map has
+   * other addresses must have the store that this node knows, a copy of it, or an empty one.
+   */
+  #isOfOtherCluster(hello: Hello, own: Hello): boolean {
+    if (hello.configuration === own.configuration || hello.openedAtMark === 0) return false;
+    const known = this.#deps.lastStoreOf?.(hello.nodeId);
+    return known !== undefined && known !== hello.replicaId && known !== hello.formerReplicaId;
+  }
+
+  /** Describes the conflict if another process with the same node id is up at another address. */
+  #duplicateText(hello: Hello): string | undefined {
+    const { nodeId: node } = hello;
+    const process = this.#view.processOf(node);
+    const address = decodeAddress(hello.address);
+    if (process === undefined || address === undefined || isSameProcess(process, hello)) return undefined;
+    const current = this.#deps.layout.member(node);
+    if (isSameEndpoint(address, current)) return undefined;
+    return (
+      `two processes run with the node id ${node}: the one at ${textOf(address)} is rejected while the one at ${textOf(current)} ` +
+      'is up. Stop one of them'
+    );
+  }
+}
+
+function isSameEndpoint(one: Endpoint, other: Endpoint): boolean {
+  return one.host === other.host && one.peerPort === other.peerPort;
+}
+
+function textOf({ host, peerPort }: Endpoint): string {
+  return `${host}:${peerPort}`;
+}

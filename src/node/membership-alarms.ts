@@ -1,0 +1,11 @@
+/** Membership problems that need an operator. `kindred status` shows them. */
+
+import { clusterRecoveryAdvice } from '../core/layout/recovery-advice.ts';
+import type { NodeParts } from './wiring.ts';
+
+export function membershipAlarms({ layout, peers, store }: NodeParts): readonly string[] {
+  const advice = clusterRecoveryAdvice(layout.map, (node) =>
+    node === layout.self.id ? store.identity.replicaId : peers.link(node).peer?.replicaId,
+  );
+  return advice === undefined ? peers.alarms : [...peers.alarms, advice];
+}
