@@ -30,6 +30,7 @@ const profiles = /export type ClientProfile =([^;]+);/.exec(shapes)?.[1] ?? '';
 
 /** Judged where more is seen than a history tells. */
 const simulatorCheckers = [
+  'addresses-follow',
   'exports-are-whole',
   'acknowledgement-claims',
   'copies-at-heal',

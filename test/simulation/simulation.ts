@@ -13,6 +13,7 @@ import { SeededRandom } from '../support/seeded-random.ts';
 import { WorkloadClient } from '../workload/client.ts';
 import { HistoryRecorder } from '../workload/history-recorder.ts';
 import { fleetingKey } from '../workload/profiles/updater-profile.ts';
+import { checkAddresses } from './check-addresses.ts';
 import { checkValues } from './check-values.ts';
 import { Convergence } from './convergence.ts';
 import { accuse, allUp, runTrial, type TrialGround } from './detection-trial.ts';
@@ -155,6 +156,7 @@ class Simulation {
     this.#clockErrorMs = cluster.clockErrorMsMax;
     cluster.forgetClockErrors();
     if (this.#operators.length > 0) await this.#endChanges();
+    if (this.#plan.faults.some(({ kind }) => kind === 'move')) await this.#checkAddresses();
     await this.#time.until(
       () => cluster.unready === undefined,
       this.#time.nowMs + readyWithinMs,
@@ -243,6 +245,17 @@ class Simulation {
       'nodes that were removed end',
       () => this.#cluster.stranger,
     );
+  }
+
+  async #checkAddresses(): Promise<void> {
+    const problem = await checkAddresses({
+      cluster: this.#cluster,
+      env: this.#clientEnv,
+      owner: this.#clientOwner,
+      scheduler: this.#scheduler,
+      time: this.#time,
+    });
+    if (problem !== undefined) this.violate('addresses-follow', problem);
   }
 
   violate(checker: string, message: string): void {

@@ -1,5 +1,6 @@
 /** Every broken version, in the order of the table. */
 
+import { brokenAddresses } from './broken-addresses.ts';
 import { brokenCausality } from './broken-causality.ts';
 import { brokenCoordination } from './broken-coordination.ts';
 import { brokenDataTypes } from './broken-data-types.ts';
@@ -17,6 +18,7 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenStorage,
   ...brokenRepair,
   ...brokenReconfiguration,
+  ...brokenAddresses,
   ...brokenDataTypes,
   ...brokenLinearizable,
   ...brokenScans,

@@ -124,6 +124,7 @@ function reconfigurationProblems({ nodes, reconfiguration }: SeedPlan): readonly
 /** The nodes that a fault touches. */
 export function nodesOf(fault: FaultPlan): readonly string[] {
   if ('node' in fault) return [fault.node];
+  if ('nodes' in fault) return fault.nodes;
   return [fault.from, fault.to].flat();
 }
 

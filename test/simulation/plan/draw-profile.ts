@@ -33,6 +33,7 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   replace: 0,
   churn: 0,
   copies: 0,
+  addresses: 0,
 };
 /** Of all seeds. */
 const reconfigurationPercent = 20;

@@ -33,6 +33,7 @@ test('every profile has its share of the seeds, and the mixture of a seed does n
       .filter(
         (profile) =>
           ![
+            'addresses',
             'upgrade',
             'updates',
             'linearizable',

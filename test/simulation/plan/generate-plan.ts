@@ -5,6 +5,7 @@
 
 import type { RarePath } from '../../../src/env/rare-path.ts';
 import { SeededRandom } from '../../support/seeded-random.ts';
+import { withMoves } from './address-moves.ts';
 import { drawFaults, type FaultField } from './draw-faults.ts';
 import { drawProfile, drawRepair, drawTrial, isLong, withClosedEpochs } from './draw-profile.ts';
 import { drawReconfiguration, isReconfiguration, reconfigurationProfiles } from './draw-reconfiguration.ts';
@@ -27,6 +28,7 @@ import { withRangeDeleters, withScanners, withWatchers } from './whole-bucket-cl
 
 /** Keeps the chance that draws a plan apart from that of the world with the same seed. */
 const planStream = 0x1_0000_0000 * 0x706c;
+const addressesStream = 0x1_0000_0000 * 0x6164;
 const profileStream = 0x1_0000_0000 * 0x7072;
 const changingStream = 0x1_0000_0000 * 0x726d;
 const reconfigurationStream = 0x1_0000_0000 * 0x7263;
@@ -132,7 +134,12 @@ const rarePathMax: Readonly<Record<Exclude<RarePath, LaterPath>, number>> = {
 export function planOf(seed: number, about?: PlanProfile): SeedPlan {
   if (about === 'everything') {
     const random = new SeededRandom(seed + everythingStream);
-    return withAllClients(random, planOf(seed, random.pick(stories.filter((story) => story !== 'deletes'))));
+    const plan = planOf(seed, random.pick(stories.filter((story) => story !== 'deletes')));
+    return withMoves(withAllClients(random, plan), 30);
+  }
+  if (about === 'addresses') {
+    const story = new SeededRandom(seed + addressesStream).pick(stories);
+    return { ...withMoves(planOf(seed, story), 100), profile: 'addresses' };
   }
   if (about === 'linearizable') {
     const random = new SeededRandom(seed + linearizableStream);
@@ -238,6 +245,7 @@ function duringChanges(plan: SeedPlan): SeedPlan {
 
 function drawFaultsOf(random: SeededRandom, profile: PlanProfile, field: FaultField): readonly FaultPlan[] {
   switch (profile) {
+    case 'addresses':
     case 'mixed':
     case 'updates':
     case 'linearizable':

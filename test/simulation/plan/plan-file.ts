@@ -32,6 +32,7 @@ const faults = z.discriminatedUnion('kind', [
   kind('suspend', lasting),
   kind('restart', { node: name, downMs: count }),
   kind('partition', { from: group, to: group, direction: z.enum(['both', 'one-way']), forMs: count }),
+  kind('move', { nodes: group, downMs: count, updatesAllFiles: z.boolean() }),
   kind('cut', pair),
   kind('slow-link', { ...pair, extraMs: count, forMs: count }),
   kind('half-open', { ...pair, forMs: count }),
@@ -92,6 +93,7 @@ const planProfile = z.enum([
   'replace',
   'churn',
   'copies',
+  'addresses',
 ]);
 
 const act = <Kind extends string, Shape extends z.ZodRawShape>(kind: Kind, shape: Shape) =>

@@ -25,6 +25,7 @@ type Drawn = Exclude<
   | 'range-deletes'
   | 'everything'
   | ReconfigurationProfile
+  | 'addresses'
 >;
 
 /** The faults of a seed with this profile, in the order of their times. */

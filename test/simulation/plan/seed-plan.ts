@@ -78,6 +78,7 @@ export type OperatorAct = {
  * `linearizable`: the faults and changes of any other profile, and clients of linearizable keys; also drawn only when it is asked for.
  * `watches`: the same with clients that follow all changes. `scans`: the same with clients that scan. `exports`: the same with
  * clients that export and import. `range-deletes`: the same with clients that delete ranges, and no clock is wrong.
+ * `addresses`: the same with nodes that restart at new addresses.
  * `everything`: the same with clients of most features beside each other.
  */
 export type PlanProfile =
@@ -104,7 +105,8 @@ export type PlanProfile =
   | 'shrink'
   | 'replace'
   | 'churn'
-  | 'copies';
+  | 'copies'
+  | 'addresses';
 
 export interface RepairPlan {
   /** Tombstones are kept for at least so long. Absent: for a day, as in production. */
@@ -229,6 +231,13 @@ export type FaultKind =
   | { readonly kind: 'suspend'; readonly node: string; readonly forMs: number }
   /** Stopped and started in good order. */
   | { readonly kind: 'restart'; readonly node: string; readonly downMs: number }
+  /** The nodes restart at new addresses. Each finds its own in its configuration; with `updatesAllFiles`, every node finds all. */
+  | {
+      readonly kind: 'move';
+      readonly nodes: readonly string[];
+      readonly downMs: number;
+      readonly updatesAllFiles: boolean;
+    }
   /** Nothing passes between the two groups; `one-way`: from the first to the second. Clients are on neither side. */
   | {
       readonly kind: 'partition';

@@ -27,7 +27,7 @@ import { MapObserver } from './map-observer.ts';
 import { type ProgramOf, thisRelease } from './node-program.ts';
 import { keyPrefix, SimulatedDisk } from './simulated-disk.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
-import { SimulatedProcess } from './simulated-process.ts';
+import { type Ports, SimulatedProcess } from './simulated-process.ts';
 import type { World } from './world.ts';
 
 const hash64 = await loadHash64();
@@ -254,6 +254,11 @@ export class Cluster {
 
   start(node: string): void {
     this.#process(node).startNow();
+  }
+
+  /** The ports in the node's own configuration. */
+  portsOf(node: string): Ports {
+    return this.#process(node).ports;
   }
 
   /** Starts a node that is no member, to join. Nothing happens while it runs. */

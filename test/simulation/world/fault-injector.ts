@@ -122,6 +122,9 @@ export class FaultInjector {
       case 'restart':
         this.#process(fault.node).restart(fault.downMs * 1000);
         break;
+      case 'move':
+        this.#move(fault);
+        break;
       case 'partition':
         this.#block(fault, fault.from, fault.to, fault.direction === 'both', fault.forMs);
         break;
@@ -220,6 +223,13 @@ export class FaultInjector {
     const wasPutBack = this.memoryLosses.some((loss) => loss.node === node && loss.lost === 'recent');
     this.#lost(node, 'everything');
     return wasPutBack;
+  }
+
+  #move({ nodes, downMs, updatesAllFiles }: Extract<FaultPlan, { readonly kind: 'move' }>): void {
+    for (const node of nodes) this.#process(node).move(downMs * 1000);
+    if (!updatesAllFiles) return;
+    for (const process of this.#processes.values())
+      for (const { id, ports } of this.#processes.values()) process.configureAddress(id, ports);
   }
 
   #crash(fault: CrashFault): void {

@@ -13,6 +13,7 @@ import {
   type ClusterMap,
   decodeMap,
   encodeMap,
+  type MapMember,
   membersOf,
 } from '../../../src/core/layout/cluster-map.ts';
 import { Placement } from '../../../src/core/layout/placement.ts';
@@ -84,6 +85,11 @@ export class MapObserver {
   /** Of the newest map; with those that come or go. */
   get members(): readonly string[] {
     return this.#newest === undefined ? this.#deps.members : membersOf(this.#newest).map(({ id }) => id);
+  }
+
+  /** The members in the newest stored map, with their addresses. Empty at map 1. */
+  get recordedMembers(): readonly MapMember[] {
+    return this.#newest === undefined ? [] : membersOf(this.#newest);
   }
 
   /** The nodes that own the keys now. */

@@ -63,6 +63,16 @@ interface Life {
   isWaiting: boolean;
 }
 
+export interface Ports {
+  readonly clientPort: number;
+  readonly peerPort: number;
+}
+
+/** The ports in a configuration file, for the nodes that don't have the default ones. */
+type ConfiguredPorts = ReadonlyMap<string, Ports>;
+
+const defaultPorts: Ports = { clientPort: 7400, peerPort: 7500 };
+
 /** Gauges that count from the start of the process on. */
 const countingGauges = [
   'hints_delivered',
@@ -97,6 +107,7 @@ export class SimulatedProcess {
   readonly #options: ProcessOptions;
   readonly #machine: EventOwner;
   readonly #counted = new Map<string, number>();
+  readonly #configuredPorts = new Map<string, Ports>();
   #life: Life | undefined;
   #lives = 0;
   #suspensions = 0;
@@ -291,6 +302,23 @@ export class SimulatedProcess {
     else this.#stop(life, life.node);
   }
 
+  /** The ports at which the next life listens. */
+  get ports(): Ports {
+    return this.#configuredPorts.get(this.id) ?? defaultPorts;
+  }
+
+  /** Restarts at a new address. A simulated host is the name of its machine, so only the ports change. */
+  move(downMicros: number): void {
+    const { clientPort, peerPort } = this.ports;
+    this.configureAddress(this.id, { clientPort: clientPort + 1, peerPort: peerPort + 1 });
+    this.restart(downMicros);
+  }
+
+  /** Writes a node's ports into the configuration file that the next life reads. */
+  configureAddress(node: string, ports: Ports): void {
+    this.#configuredPorts.set(node, ports);
+  }
+
   /** As by SIGSTOP. As often as it is suspended it has to be resumed. */
   suspend(): void {
     this.#suspensions++;
@@ -359,14 +387,16 @@ export class SimulatedProcess {
   }
 
   #config(program: NodeProgram): Config {
-    const text = configText(this.#options, program.knobs);
-    const name = `${program.name} ${this.id} ${text}`;
+    const ports = this.#configuredPorts;
+    const text = configText(this.#options, program.knobs, ports);
+    const join = this.#joins ? joinText(this.#options, ports) : '';
+    const name = `${program.name} ${this.id} ${text}${ports.size > 0 ? join : ''}`;
     let config = configs.get(name);
     if (config === undefined) {
       ({ config } = program.parseConfig({
         file: {
           name: 'simulated.yaml',
-          text: `${text}${ownText(this.id)}${this.#joins ? joinText(this.#options) : ''}`,
+          text: `${text}${ownText(this.id)}${join}`,
         },
       }));
       configs.set(name, config);
@@ -414,16 +444,26 @@ function ownText(id: string): string {
 }
 
 /** What a node is told that is yet to join: any of the first members will do, as long as it is one. */
-function joinText({ id, members }: ProcessOptions): string {
-  return `listen: { host: ${id} }\njoin: [${members.map((id) => `{ host: ${id} }`).join(', ')}]\n`;
+function joinText({ id, members }: ProcessOptions, ports: ConfiguredPorts): string {
+  // An operator who has moved all nodes lists all of them, because the first members may have left.
+  const seeds = [...new Set([...members, ...ports.keys()])]
+    .filter((seed) => seed !== id || members.includes(id))
+    .map((seed) => `{ host: ${seed}, peer_port: ${(ports.get(seed) ?? defaultPorts).peerPort} }`);
+  return `listen: { host: ${id} }\njoin: [${seeds.join(', ')}]\n`;
 }
 
 /** `known`: knobs that a configuration may set; the others are left out. */
 function configText(
-  { members, partitions, repair, rebuildMs, hasLinearizable }: ProcessOptions,
+  { id: self, members, partitions, repair, rebuildMs, hasLinearizable }: ProcessOptions,
   known: ReadonlySet<string>,
+  ports: ConfiguredPorts,
 ): string {
-  const lines = members.map((id) => `  - { id: ${id}, host: ${id} }`);
+  // A node that joins needs an entry of its own to have other ports than the default ones.
+  const listed = ports.has(self) && !members.includes(self) ? [...members, self] : members;
+  const lines = listed.map((id) => {
+    const { clientPort, peerPort } = ports.get(id) ?? defaultPorts;
+    return `  - { id: ${id}, host: ${id}, client_port: ${clientPort}, peer_port: ${peerPort} }`;
+  });
   const { graceMs, comparisonMs } = repair;
   const settings: [path: string, value: number][] = [
     ['anti_entropy.interval_ms', comparisonMs],
