@@ -4,6 +4,7 @@
  * simulator has the same two phases (safety, then liveness).
  */
 
+import { untaggedReleases } from '../../tools/releases.ts';
 import { checkRun } from '../checkers/all-checkers.ts';
 import { levelOfAnyNumber } from '../checkers/copies-left.ts';
 import type { KeyHistory, RunHistory, Violation } from '../checkers/history.ts';
@@ -28,14 +29,14 @@ import { isLinearizable, type KeyName, pathOf, type SeedPlan } from './plan/seed
 import type { RunCounts, SeedResult } from './seed-result.ts';
 import { LivenessFailure, VirtualTime } from './virtual-time.ts';
 import { Cluster } from './world/cluster.ts';
-import { lastRelease, type ProgramOf, thisRelease } from './world/node-program.ts';
+import { type ProgramOf, releasedProgram, thisRelease } from './world/node-program.ts';
 import { Operator } from './world/operator.ts';
 import { clusterId } from './world/simulated-process.ts';
 import { eventKind, type World } from './world/world.ts';
 
 export interface SimulationOptions {
   readonly trace?: Trace;
-  /** Default: this checkout's node; in a plan about upgrades this release or the last. */
+  /** Default: this checkout's node; in a plan about upgrades this release or an earlier one. */
   readonly programOf?: ProgramOf;
 }
 
@@ -452,7 +453,9 @@ function countAttempts(history: RunHistory): AttemptCounts {
 
 /** Each life of a process runs one of the two: a cluster in the midst of an upgrade, and of the way back. */
 async function eitherRelease({ seed }: SeedPlan): Promise<ProgramOf> {
-  const programs = [thisRelease, await lastRelease()];
+  // Consecutive seeds start from different releases.
+  const earlier = untaggedReleases[seed % untaggedReleases.length] as string;
+  const programs = [thisRelease, await releasedProgram(earlier)];
   return (node, life) => new SeededRandom(seed * 0x1_0000 + hashOf(`program ${node} ${life}`)).pick(programs);
 }
 

@@ -6,14 +6,18 @@ import { expect, test } from 'vitest';
 import { canonicalConfiguration } from '../../src/config/config.ts';
 import { parseConfig } from '../../src/config/parse-config.ts';
 import { closedEpochsFormat, valueFilesFormat } from '../../src/storage/identity-format.ts';
-import { checkoutOfRelease, untaggedReleases } from '../../tools/releases.ts';
+import { checkoutOfRelease, releaseCommits, releases } from '../../tools/releases.ts';
 import { planOf } from './plan/generate-plan.ts';
 import type { FaultPlan } from './plan/seed-plan.ts';
 import { runSeed } from './simulation.ts';
 import { type NodeProgram, releasedProgram, thisRelease } from './world/node-program.ts';
 
-test.each([1, 2, 3])(
-  'processes that change between the last release and this one keep every promise: seed %i',
+/** Tests that load an earlier release need the git history, which a source archive or a shallow clone doesn't have. */
+const needsHistory = { tags: 'slow' };
+
+test.each([1, 2, 3, 4])(
+  'processes that change between an earlier release and this one keep every promise: seed %i',
+  needsHistory,
   async (seed) => {
     const { violations, crash, counts } = await runSeed(planOf(seed, 'upgrade'));
     expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
@@ -100,9 +104,9 @@ const releasedFromMain = [
   '41ade2e02b4d0abd00727365840374ccab907a4b',
 ];
 
-test.each([...untaggedReleases, ...releasedFromMain])(
+test.each([releaseCommits['0.1.0'], ...releasedFromMain])(
   'epochs are closed when the last node that runs %s was upgraded, and not before',
-  { timeout: 60_000 },
+  needsHistory,
   async (commit) => {
     const earlier = await releasedProgram(commit);
     const plan = planOf(11, 'deletes');
@@ -138,14 +142,17 @@ test.each([...untaggedReleases, ...releasedFromMain])(
   },
 );
 
-test('the configuration that nodes compare is the same text as in the last release', async () => {
-  const checkout = await checkoutOfRelease(untaggedReleases.at(-1) as string);
-  const released = async (path: string) => await import(pathToFileURL(join(checkout, path)).href);
-  const { canonicalConfiguration: canonicalBefore } = await released('src/config/config.ts');
-  const { parseConfig: parseBefore } = await released('src/config/parse-config.ts');
-  const texts = [
-    'node: n1\nmembers: [{ id: n1, host: 127.0.0.1 }]\n',
-    `node: b
+test.each(releases)(
+  'the configuration that nodes compare is the same text as in release %s',
+  needsHistory,
+  async (release) => {
+    const checkout = await checkoutOfRelease(releaseCommits[release]);
+    const released = async (path: string) => await import(pathToFileURL(join(checkout, path)).href);
+    const { canonicalConfiguration: canonicalBefore } = await released('src/config/config.ts');
+    const { parseConfig: parseBefore } = await released('src/config/parse-config.ts');
+    const texts = [
+      'node: n1\nmembers: [{ id: n1, host: 127.0.0.1 }]\n',
+      `node: b
 cluster: { id: shop, replication: 2, partitions: 64 }
 members:
   - { id: b, host: 127.0.0.2, zone: east, weight: 2, peer_port: 7501 }
@@ -154,11 +161,12 @@ buckets:
   - { name: sessions, ttl_ms: 60000, conflict_policy: last-write-wins }
   - { name: carts, read_level: one, durability: buffered, siblings_max: 90 }
 `,
-  ];
-  for (const text of texts) {
-    const file = { name: 'kindred.yaml', text };
-    expect(canonicalConfiguration(parseConfig({ file }).config)).toBe(
-      canonicalBefore(parseBefore({ file }).config),
-    );
-  }
-});
+    ];
+    for (const text of texts) {
+      const file = { name: 'kindred.yaml', text };
+      expect(canonicalConfiguration(parseConfig({ file }).config)).toBe(
+        canonicalBefore(parseBefore({ file }).config),
+      );
+    }
+  },
+);

@@ -1,4 +1,4 @@
-/** The program that a simulated process runs: this checkout's node, or that of the last release, over the same simulated machine. */
+/** The program that a simulated process runs: this checkout's node, or that of an earlier release, over the same simulated machine. */
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,7 +6,7 @@ import { pathToFileURL } from 'node:url';
 import { parseConfig } from '../../../src/config/parse-config.ts';
 import { knobs } from '../../../src/config/schema.ts';
 import { Node } from '../../../src/node/node.ts';
-import { checkoutOfRelease, untaggedReleases } from '../../../tools/releases.ts';
+import { checkoutOfRelease } from '../../../tools/releases.ts';
 import { clientPortOpener } from './client-port.ts';
 
 export interface NodeProgram {
@@ -32,12 +32,7 @@ export const thisRelease: NodeProgram = {
 /** By commit. */
 const loaded = new Map<string, Promise<NodeProgram>>();
 
-/** From the history of the repository. Rejects where that does not have it. */
-export function lastRelease(): Promise<NodeProgram> {
-  return releasedProgram(untaggedReleases.at(-1) as string);
-}
-
-/** Likewise, of any commit that counts as released. */
+/** Loads a released commit from the git history. Rejects if the history doesn't have the commit. */
 export function releasedProgram(commit: string): Promise<NodeProgram> {
   const program = loaded.get(commit) ?? load(commit);
   loaded.set(commit, program);
@@ -63,7 +58,7 @@ async function load(commit: string): Promise<NodeProgram> {
   tellByName(network['NetworkError'] as unknown as ErrorClass);
   const released = node['Node'] as unknown as typeof Node;
   return {
-    name: 'the last release',
+    name: `the release at ${commit.slice(0, 8)}`,
     startNode: (given, overrides) => released.start(given, overrides),
     clientPortOpener: port['clientPortOpener'] as unknown as typeof clientPortOpener,
     parseConfig: config['parseConfig'] as unknown as typeof parseConfig,
