@@ -74,8 +74,9 @@ test('a node whose name belongs to another member, or that wants another cluster
   await expect(join(network, port, { clusterId: 'other' }).map).rejects.toThrow(
     'the cluster is called "shop"',
   );
+  const { map: taken, waitingFor } = join(network, port);
+  await expect.poll(() => waitingFor).toEqual(['shop']);
   adopt([...layout.map.present.members, member('n4', 998)]);
-  const taken = join(network, port).map;
   await expect(taken).rejects.toThrow(JoinError);
   await expect(taken).rejects.toThrow('n4 is a member already, at 127.0.0.1:998');
   await network.close();

@@ -23,7 +23,7 @@ export interface OnlyFaults {
   readonly powerOf?: readonly string[] | undefined;
 }
 
-type FaultName = FaultKind['kind'];
+type FaultName = Exclude<FaultKind['kind'], 'move'>;
 /** A fault before it is numbered. */
 export type Timed = FaultKind & { readonly atMs: number };
 
