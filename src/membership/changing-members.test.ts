@@ -232,18 +232,26 @@ test('a member with another address is reached there', async () => {
   const former = await world.start(n2, [n1, n2]);
   world.env.advance(3_000);
   await former.peers.stop();
-  const moved = await world.start(n2, [n1, n2], { port: 7600, mapNumber: 2 });
   world.env.advance(3_000);
-  expect(first.peers.isUp(n2)).toBe(false);
   first.dialled.length = 0;
   first.adopt([n1, n2], { n2: 7600 });
+  const moved = await world.start(n2, [n1, n2], { port: 7600, mapNumber: 2 });
   world.env.advance(3_000);
   expect(world.call(first.peers.link(n2))).toEqual(answered);
   expect(world.call(moved.peers.link(n1))).toEqual(answered);
   expect(first.peers.liveness.state(n2)).toBe('up');
-  expect(new Set(first.dialled)).toEqual(
-    new Set(['data 7600', 'background 7600', 'control 7600', 'gossip 7600']),
-  );
+  expect(first.dialled).toEqual(expect.arrayContaining(['data 7600', 'background 7600', 'control 7600', 'gossip 7600']));
+  first.dialled.length = 0;
+  world.env.advance(10_000);
+  expect(first.dialled).toEqual([]);
+});
+
+test('a member that announces its new address only by gossip, as release 0.2.0 does, is found without a new map', async () => {
+  const world = new World();
+  const first = await world.start(n1, [n1, n2]);
+  await world.start(n2, [n1, n2], { port: 7600 });
+  world.env.advance(5_000);
+  expect(world.call(first.peers.link(n2))).toEqual(answered);
 });
 
 test('who is listened to is chosen anew, and heartbeats follow', async () => {

@@ -42,7 +42,7 @@ export async function layFoundation(config: Config, overrides: NodeOverrides): P
     env,
     log,
     metrics,
-    security: securePorts(config, { env, log, metrics, nodeAt: (address) => address.node }),
+    security: securePorts(config, { env, log, metrics, nodeAt: (address) => address.node, hasPeers: () => layout.members.length > 1 }),
     layout,
     access: await wireAccess({ env, log, layout, metrics }, config),
     keyHash64: rememberingLast(hash64),

@@ -26,6 +26,7 @@ import { type HttpPort, type Readiness, startHttp } from '../observe/http.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import type { EngineError } from '../storage/engine.ts';
 import { layFoundation } from './foundation.ts';
+import { membershipAlarms } from './membership-alarms.ts';
 import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
 import { addressesOfNode, readDisk, readGauges, snapshotOf, viewOfNode } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
@@ -156,7 +157,8 @@ export class Node {
 
   /** What is under way in this node, and what needs attention: what the diagnostic service shows. */
   get snapshot(): NodeSnapshot {
-    return snapshotOf(this.#parts, this.config, this.#server, this.unreadyReason);
+    const snapshot = snapshotOf(this.#parts, this.config, this.#server, this.unreadyReason);
+    return { ...snapshot, alarms: [...snapshot.alarms, ...membershipAlarms(this.#parts)] };
   }
 
   /** Drains: refuses new requests, finishes what is in flight within `deadlineMs`, then closes peers and store. */

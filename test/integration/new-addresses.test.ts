@@ -20,7 +20,7 @@ async function changedCluster(settings: Record<string, string> = {}) {
 
 async function expectKey(cluster: MovingCluster, through: string): Promise<void> {
   const read = await vi.waitFor(() => cluster.get(through).keyValue.get({ key }), patience);
-  expect(read.versions.map((version) => String(version.value?.data))).toEqual(['paid']);
+  expect(read.versions).toMatchObject([{ body: { value: { data: value.data } } }]);
 }
 
 test('all nodes move after the map has changed, and two of them swap addresses', async () => {
