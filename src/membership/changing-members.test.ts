@@ -240,7 +240,9 @@ test('a member with another address is reached there', async () => {
   expect(world.call(first.peers.link(n2))).toEqual(answered);
   expect(world.call(moved.peers.link(n1))).toEqual(answered);
   expect(first.peers.liveness.state(n2)).toBe('up');
-  expect(first.dialled).toEqual(expect.arrayContaining(['data 7600', 'background 7600', 'control 7600', 'gossip 7600']));
+  expect(first.dialled).toEqual(
+    expect.arrayContaining(['data 7600', 'background 7600', 'control 7600', 'gossip 7600']),
+  );
   first.dialled.length = 0;
   world.env.advance(10_000);
   expect(first.dialled).toEqual([]);

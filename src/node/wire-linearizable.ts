@@ -67,7 +67,9 @@ export function wireLinearizable(
   };
   const storeOf = (node: NodeId): number | undefined =>
     node === self ? replicaId : peers.link(node).peer?.replicaId;
-  const shared = { env, clock: env.clock, self, owners, clientOf, layout, storeOf };
+  const recoveryAdvice = (replicas: readonly NodeId[]): string | undefined =>
+    keyRecoveryAdvice(layout.map, replicas, storeOf);
+  const shared = { env, clock: env.clock, self, owners, clientOf, layout, storeOf, recoveryAdvice };
   const leaders = new Leaders({
     ...shared,
     questions: new Deadlines<OwnersQuestion>(env, (question) => question.end()),
@@ -92,7 +94,6 @@ export function wireLinearizable(
     partitions: layout.partitions,
     leaders,
     linkOf: (node) => peers.link(node),
-    recoveryAdvice: (replicas) => keyRecoveryAdvice(layout.map, replicas, storeOf),
   });
   const keyUpkeep: KeyUpkeep = new KeyUpkeep({
     env,

@@ -102,7 +102,7 @@ export class ClusterAdministration implements Administration {
       );
     }
     if (plan.mapNumber !== map.number) {
-      const reason = 
+      const reason =
         `plan ${planId} was applied already, or another change came first: it was made for map ${plan.mapNumber}, and the cluster has map ${map.number}. ` +
         'Check "kindred cluster status", and plan again only if the change is still needed';
       return refused('state', reason);

@@ -55,13 +55,18 @@ test('a second process with the same node id is rejected and reported until the 
   );
   const second = await cluster.start('n3', { ...places, n3 }, { directory: 'second' });
   const alarms = () => cluster.get('n1').node.snapshot.alarms.join();
-  await expect.poll(alarms, patience).toContain(`two processes run with the node id n3: the one at 127.0.0.1:${n3.peer_port} is rejected`);
+  await expect
+    .poll(alarms, patience)
+    .toContain(`two processes run with the node id n3: the one at 127.0.0.1:${n3.peer_port} is rejected`);
   await cluster.connected(...all);
   expect(second.node.unreadyReason).toBeDefined();
 
   await cluster.stop('n3');
   await expect
-    .poll(async () => (await cluster.get('n1').topology.getTopology({})).topology?.nodes[2]?.address, patience)
+    .poll(
+      async () => (await cluster.get('n1').topology.getTopology({})).topology?.nodes[2]?.address,
+      patience,
+    )
     .toBe(second.address);
   expect(alarms()).not.toContain('two processes');
 });
@@ -74,41 +79,53 @@ test('a node of another cluster with the same id and node names is rejected', sl
   await cluster.start('n3', theirs, { directory: 'other' });
   await cluster.stop('other');
   const other = await cluster.start('n3', { ...theirs, n1: ours.n1 }, { directory: 'other' });
-  await expect.poll(() => other.node.snapshot.alarms.join(), patience).toContain('may belong to another cluster');
+  await expect
+    .poll(() => other.node.snapshot.alarms.join(), patience)
+    .toContain('may belong to another cluster');
 });
 
-test('a node that joined moves with its data and with an empty disk, and so does the whole cluster', slow, async () => {
-  const { cluster, places } = await changedCluster();
-  const startN4 = async (seed = places.n1) => await cluster.start('n4', { n4: await newPlace() }, { seed });
-  await Promise.all([startN4(), cluster.change({ add: ['n4'] })]);
-  for (const isWiped of [false, true]) {
-    await cluster.stop('n4');
-    if (isWiped) cluster.wipe('n4');
-    await startN4();
+test(
+  'a node that joined moves with its data and with an empty disk, and so does the whole cluster',
+  slow,
+  async () => {
+    const { cluster, places } = await changedCluster();
+    const startN4 = async (seed = places.n1) => await cluster.start('n4', { n4: await newPlace() }, { seed });
+    await Promise.all([startN4(), cluster.change({ add: ['n4'] })]);
+    for (const isWiped of [false, true]) {
+      await cluster.stop('n4');
+      if (isWiped) cluster.wipe('n4');
+      await startN4();
+      await cluster.connected(...all, 'n4');
+    }
+    await cluster.stop(...all, 'n4');
+    const moved = await newPlaces();
+    await Promise.all([cluster.startAll(moved), startN4(moved.n2)]);
     await cluster.connected(...all, 'n4');
-  }
-  await cluster.stop(...all, 'n4');
-  const moved = await newPlaces();
-  await Promise.all([cluster.startAll(moved), startN4(moved.n2)]);
-  await cluster.connected(...all, 'n4');
-  await expectKey(cluster, 'n4');
-});
+    await expectKey(cluster, 'n4');
+  },
+);
 
-test('a node with an empty disk finds the members that replaced those in its configuration', slow, async () => {
-  const { cluster, places } = await changedCluster();
-  const joining = ['n4', 'n5'].map(async (id) => await cluster.start(id, { [id]: await newPlace() }, { seed: places.n1 }));
-  const replace = [
-    { oldId: 'n2', newId: 'n4' },
-    { oldId: 'n3', newId: 'n5' },
-  ];
-  await Promise.all([...joining, cluster.change({ replace })]);
-  await Promise.all([cluster.get('n2').node.removed, cluster.get('n3').node.removed]);
-  await cluster.stop(...all);
-  cluster.wipe('n1');
-  await cluster.start('n1', places);
-  await cluster.connected('n1', 'n4', 'n5');
-  await expectKey(cluster, 'n1');
-});
+test(
+  'a node with an empty disk finds the members that replaced those in its configuration',
+  slow,
+  async () => {
+    const { cluster, places } = await changedCluster();
+    const joining = ['n4', 'n5'].map(
+      async (id) => await cluster.start(id, { [id]: await newPlace() }, { seed: places.n1 }),
+    );
+    const replace = [
+      { oldId: 'n2', newId: 'n4' },
+      { oldId: 'n3', newId: 'n5' },
+    ];
+    await Promise.all([...joining, cluster.change({ replace })]);
+    await Promise.all([cluster.get('n2').node.removed, cluster.get('n3').node.removed]);
+    await cluster.stop(...all);
+    cluster.wipe('n1');
+    await cluster.start('n1', places);
+    await cluster.connected('n1', 'n4', 'n5');
+    await expectKey(cluster, 'n1');
+  },
+);
 
 test('a node that was replaced as lost fails, and does not report an orderly removal', slow, async () => {
   const { cluster, places } = await changedCluster();
@@ -119,7 +136,10 @@ test('a node that was replaced as lost fails, and does not report an orderly rem
     ({ node }) => Promise.race([node.removed, node.failed]),
     (error: unknown) => error,
   );
-  expect(end).toMatchObject({ name: 'EngineError', message: expect.stringContaining('n3 was removed from shop') });
+  expect(end).toMatchObject({
+    name: 'EngineError',
+    message: expect.stringContaining('n3 was removed from shop'),
+  });
 });
 
 test('after all directories were copied, errors and alarms name the command that helps', slow, async () => {

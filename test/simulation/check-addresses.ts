@@ -18,9 +18,15 @@ export async function checkAddresses({
   owner,
   scheduler,
   time,
-}: Pick<WatchersDependencies, 'cluster' | 'env' | 'owner' | 'scheduler' | 'time'>): Promise<string | undefined> {
+}: Pick<WatchersDependencies, 'cluster' | 'env' | 'owner' | 'scheduler' | 'time'>): Promise<
+  string | undefined
+> {
   const connections = cluster.connections('address checker', owner);
-  const isOutdated = ({ id, address, peerAddress }: Pick<ClusterMember, 'id' | 'address' | 'peerAddress'>): boolean => {
+  const isOutdated = ({
+    id,
+    address,
+    peerAddress,
+  }: Pick<ClusterMember, 'id' | 'address' | 'peerAddress'>): boolean => {
     const { clientPort, peerPort } = cluster.portsOf(id);
     return address !== `${id}:${clientPort}` || peerAddress !== `${id}:${peerPort}`;
   };
@@ -30,9 +36,12 @@ export async function checkAddresses({
       if (result.kind === 'failed') return `${connection.node} does not respond: ${result.message}`;
       const members = result.answer.status?.members ?? [];
       const stale = members.find((one) => one.state !== MemberState.MEMBER_STATE_WAITING && isOutdated(one));
-      if (stale !== undefined) return `${connection.node} reports ${stale.id} at its old address ${stale.peerAddress}`;
+      if (stale !== undefined)
+        return `${connection.node} reports ${stale.id} at its old address ${stale.peerAddress}`;
     }
-    const stale = cluster.maps.recordedMembers.find(({ id, peerPort }) => peerPort !== cluster.portsOf(id).peerPort);
+    const stale = cluster.maps.recordedMembers.find(
+      ({ id, peerPort }) => peerPort !== cluster.portsOf(id).peerPort,
+    );
     return stale && `map ${cluster.maps.number} has the old address of ${stale.id}`;
   };
   let problem: string | undefined = 'no member has responded';

@@ -77,7 +77,8 @@ export class MovingCluster {
     const parsed = parseConfig({ file: { name: 'test', text: JSON.stringify(file) } }).config;
     const log = silentLogger();
     const { promise: ended } = this.#ended;
-    const { config, ...joined } = seed === undefined ? { config: parsed } : await joinCluster(parsed, { log }, ended);
+    const { config, ...joined } =
+      seed === undefined ? { config: parsed } : await joinCluster(parsed, { log }, ended);
     const node = await Node.start(config, { log, ...joined }, ended);
     const address = `127.0.0.1:${members[id]?.client_port}`;
     const started = { ...clientsOf(address), node, address };
@@ -125,7 +126,9 @@ export class MovingCluster {
       const { plan } = await cluster.planChange(wish);
       await cluster.applyChange({ planId: plan?.id ?? '' });
     }, patience);
-    await expect.poll(async () => (await cluster.getClusterStatus({})).status?.change?.step ?? 0, patience).toBe(0);
+    await expect
+      .poll(async () => (await cluster.getClusterStatus({})).status?.change?.step ?? 0, patience)
+      .toBe(0);
   }
 
   wipe(directory: string): void {

@@ -8,13 +8,25 @@ export const brokenAddresses: readonly BrokenVersion[] = [
     bug: 'nodes dial only the addresses in the cluster map, so a new address needs a quorum first',
     repeats: 'Kindred 0.2.0',
     profile: 'addresses',
-    patches: [{ file: 'src/membership/peer-locator.ts', was: '    layout.relocate(node, address);\n  }', becomes: '  }' }],
+    patches: [
+      {
+        file: 'src/membership/peer-locator.ts',
+        was: '    layout.relocate(node, address);\n  }',
+        becomes: '  }',
+      },
+    ],
   },
   {
     name: 'address-not-recorded',
     bug: 'the cluster map keeps the old address of a member that has moved',
     repeats: 'Kindred 0.2.0',
     profile: 'addresses',
-    patches: [{ file: 'src/reconfiguration/address-recorder.ts', was: 'if (moved === map) return;', becomes: 'return;' }],
+    patches: [
+      {
+        file: 'src/reconfiguration/address-recorder.ts',
+        was: 'if (moved === map) return;',
+        becomes: 'return;',
+      },
+    ],
   },
 ];

@@ -13,16 +13,23 @@ export function withMoves(plan: SeedPlan, percent: number): SeedPlan {
   const spanMs = Math.max(8_000, ...plan.faults.map(({ atMs }) => atMs));
   const kind = random.pick(['single', 'all', 'both']);
   // With more than two, every address in a node's configuration could be out of date before the node has learned a new one.
-  const singles = Array.from({ length: kind === 'all' ? 0 : random.between(1, 2) }, () => random.pick(plan.nodes));
+  const singles = Array.from({ length: kind === 'all' ? 0 : random.between(1, 2) }, () =>
+    random.pick(plan.nodes),
+  );
   let id = Math.max(0, ...plan.faults.map((fault) => fault.id));
   const timing = (): { id: number; atMs: number; downMs: number } => ({
     id: ++id,
     atMs: random.between(1_500, spanMs),
     downMs: random.between(100, 2_000),
   });
-  const moves = singles.map((node): FaultPlan => ({ ...timing(), kind: 'move', nodes: [node], updatesAllFiles: false }));
+  const moves = singles.map(
+    (node): FaultPlan => ({ ...timing(), kind: 'move', nodes: [node], updatesAllFiles: false }),
+  );
   if (kind !== 'single') moves.push({ ...timing(), kind: 'move', nodes: plan.nodes, updatesAllFiles: true });
-  const operator: OperatorPlan = { name: 'bucket creator', acts: [{ kind: 'create-bucket', name: 'before-moves', atMs: 0 }] };
+  const operator: OperatorPlan = {
+    name: 'bucket creator',
+    acts: [{ kind: 'create-bucket', name: 'before-moves', atMs: 0 }],
+  };
   const { joining = [], operators = [] } = plan.reconfiguration ?? {};
   return {
     ...plan,
