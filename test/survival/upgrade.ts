@@ -1,5 +1,5 @@
 /**
- * A cluster of an earlier release is upgraded node by node while clients read and write, goes back, and is upgraded for good. The
+ * A cluster of an earlier release is upgraded node by node while clients read and write, is rolled back, and is upgraded again. The
  * checkers of the simulator judge what the clients saw.
  */
 
