@@ -7,6 +7,7 @@ import { onBucket, onCluster } from '../core/access/permission.ts';
 import { invalid } from '../core/coordinator/failure.ts';
 import { nodeId } from '../core/identity.ts';
 import type { ChangeStep, ClusterMap, MapMember } from '../core/layout/cluster-map.ts';
+import { revisionFloor } from '../core/linearizable/revision-floor.ts';
 import {
   type BucketCopies,
   type ClusterChange,
@@ -88,8 +89,15 @@ export function clusterService({ administration, carried, layout }: ClusterDepen
         const { map } = await accepted(administration.deleteBucket(name));
         return { mapNumber: map.number };
       },
+      async advanceRevisions({ minRevision }) {
+        const { map } = await accepted(administration.advanceRevisions(minRevision));
+        return { revisionFloor: revisionFloor(map.roundsFrom) };
+      },
       async exportConfiguration(_request: object, _call: Call) {
-        return { configuration: configurationText(layout.map) };
+        return {
+          configuration: configurationText(layout.map),
+          revisionFloor: revisionFloor(layout.map.roundsFrom),
+        };
       },
     },
     {
@@ -101,6 +109,7 @@ export function clusterService({ administration, carried, layout }: ClusterDepen
       createBucket: onBucket('administer', ({ name }) => name),
       updateBucket: onBucket('administer', ({ name }) => name),
       deleteBucket: onBucket('administer', ({ name }) => name),
+      advanceRevisions: onBucket('operate', ({ bucket }) => bucket),
       exportConfiguration: onCluster('inspect'),
     },
     {
@@ -111,6 +120,7 @@ export function clusterService({ administration, carried, layout }: ClusterDepen
         'CreateBucket',
         'UpdateBucket',
         'DeleteBucket',
+        'AdvanceRevisions',
       ],
     },
   );

@@ -14,6 +14,7 @@ import type { CallerRights } from '../core/access/caller-rights.ts';
 import type { Verb } from '../core/access/permission.ts';
 import { hasClosed } from '../core/causality/closed-epochs.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../core/coordinator/failure.ts';
+import { revisionOfContext } from '../core/linearizable/revision-context.ts';
 import {
   ExportedRecord,
   type ImportFailure,
@@ -26,6 +27,7 @@ import { recordOfExport } from './exported-record.ts';
 import { importLinearizable } from './import-linearizable.ts';
 import { namedKey } from './named-key.ts';
 import type { OperationDependencies } from './operation.ts';
+import type { RevisionAdvance } from './revision-advance.ts';
 
 export interface ImportDependencies
   extends Pick<
@@ -40,6 +42,7 @@ export interface ImportDependencies
     | 'audit'
   > {
   readonly admission: Admission;
+  readonly revisions: Pick<RevisionAdvance, 'pass'>;
   readonly metrics: Pick<OperationDependencies['metrics'], 'requestEnded'>;
   readonly coordination: { import(operation: ImportOperation): Promise<ImportResult> };
   readonly operations: Pick<CarriedOperations, 'execute'>;
@@ -236,6 +239,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     const deadlineMs = nowMs + workMs(Number.POSITIVE_INFINITY, this.#options);
     if (rights?.isCounted === true) rights.moved(bucketName, recordKey.length + bytesOf(record.versions));
     if (bucket.conflictPolicy === 'linearizable') {
+      await this.#deps.revisions.pass(revisionOfContext({ clock: record.clock, dots: [], writtenAt: 0 }));
       const how = {
         caller: { kind: 'client', rights: undefined },
         deadlineMs,

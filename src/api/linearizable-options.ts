@@ -1,9 +1,9 @@
 /** Options of requests for linearizable keys, translated for core/linearizable. Functions throw OperationError. */
 
 import { equalBytes } from '../core/bytes.ts';
-import type { Expiry } from '../core/causality/coordinated-write.ts';
 import type { ContextTokens } from '../core/causality/record-codec.ts';
 import { invalid, tooLarge } from '../core/coordinator/failure.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
 import type { AgreedRecord } from '../core/linearizable/agreed-record.ts';
 import type { RequestMark } from '../core/linearizable/applied-requests.ts';
 import { decodeContent } from '../core/linearizable/key-content.ts';
@@ -22,7 +22,7 @@ import {
   type WriteOptions,
 } from '../gen/kindred/v1/types.ts';
 import type { NamedKey } from './named-key.ts';
-import { requestIdOf } from './request-choices.ts';
+import { expiryOf, requestIdOf, type WireExpiry } from './request-choices.ts';
 
 /** Conditions are exact. Other buckets could only check one replica. */
 export function requireNoCondition({ condition }: { readonly condition?: WireCondition | undefined }): void {
@@ -155,8 +155,17 @@ function hasData(value: Uint8Array, data: Uint8Array): boolean {
   return content.kind === 'plain' && equalBytes(Value.decode(content.value).data, data);
 }
 
-/** When a new value expires. `state`: what the value replaces. */
-export function expiresAt(expiry: Expiry, state: AgreedRecord): number | undefined {
+/**
+ * When a new value expires. `state` is what the value replaces. `nowMicros` must be the time of the write itself, because the wall
+ * clock may step while a request waits.
+ */
+export function expiresAt(
+  asked: WireExpiry,
+  bucket: Bucket,
+  state: AgreedRecord,
+  nowMicros: number,
+): number | undefined {
+  const expiry = expiryOf(asked, bucket, nowMicros);
   switch (expiry.kind) {
     case 'never':
       return undefined;

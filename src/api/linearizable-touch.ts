@@ -3,7 +3,6 @@
  * lock early.
  */
 
-import type { Expiry } from '../core/causality/coordinated-write.ts';
 import type { AgreedRecord } from '../core/linearizable/agreed-record.ts';
 import type { ChangedValue } from '../core/linearizable/key-request.ts';
 import { contextOfRevision } from '../core/linearizable/revision-context.ts';
@@ -14,8 +13,7 @@ import type { NamedKey } from './named-key.ts';
 import type { OperationRun } from './operation.ts';
 
 export async function touchLinearizable(
-  { context, options }: TouchRequest,
-  expiry: Expiry,
+  { context, expiry, options }: TouchRequest,
   key: NamedKey,
   run: OperationRun<'touch'>,
 ): Promise<TouchResponse> {
@@ -26,10 +24,11 @@ export async function touchLinearizable(
   const choices = writeChoices({ causality, options }, key, asked);
   // Without a context, the bucket's own rule for blind writes would refuse to touch an existing value.
   const condition = choices.from === 'context' ? choices.condition : undefined;
-  const change = (state: AgreedRecord): ChangedValue | undefined => {
+  const change = (state: AgreedRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     const { value } = state;
     if (value === undefined) return undefined;
-    return { value, expiresAt: later(state.expiresAt, expiresAt(expiry, state)), keepsRevision: true };
+    const asked = expiresAt(expiry, key.bucket, state, nowMicros);
+    return { value, expiresAt: later(state.expiresAt, asked), keepsRevision: true };
   };
   const result = await node.keyOperations.carryOut(run.keyOperation(key, { ...choices, condition, change }));
   if (result.kind === 'forwarded') return run.forwarded(result);

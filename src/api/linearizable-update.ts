@@ -1,6 +1,5 @@
 /** Update in linearizable buckets: the leader applies the changes one after the other, so a counter is exact. */
 
-import type { Expiry } from '../core/causality/coordinated-write.ts';
 import { bytesInPlaceMax } from '../core/causality/record-growth.ts';
 import { grouped, invalid, OperationError } from '../core/coordinator/failure.ts';
 import type { AgreedRecord } from '../core/linearizable/agreed-record.ts';
@@ -15,6 +14,7 @@ import { refusal, reportMessage, typeMismatch } from './linearizable-writes.ts';
 import { answeredValue } from './merged-value.ts';
 import type { NamedKey } from './named-key.ts';
 import type { OperationRun } from './operation.ts';
+import type { WireExpiry } from './request-choices.ts';
 import { writerIdOf } from './update-changes.ts';
 
 /** Why an update changes nothing. */
@@ -30,7 +30,7 @@ export async function updateLinearizable(
   { context, options }: UpdateRequest,
   asked: {
     readonly changes: readonly ContentChange[];
-    readonly expiry: Expiry;
+    readonly ttl: WireExpiry;
     readonly fingerprint: number;
   },
   key: NamedKey,
@@ -48,7 +48,7 @@ export async function updateLinearizable(
   const condition = choices.from === 'context' ? choices.condition : undefined;
   let refused: Refusal | undefined;
   let made: AgreedRecord | undefined;
-  const change = (state: AgreedRecord, stamp: number): ChangedValue | undefined => {
+  const change = (state: AgreedRecord, stamp: number, nowMicros: number): ChangedValue | undefined => {
     const updated = updateContent(state, changes, membersMax, stamp);
     refused = updated.kind === 'updated' ? undefined : updated.kind;
     if (updated.kind !== 'updated') return undefined;
@@ -66,7 +66,8 @@ export async function updateLinearizable(
     // An update sets the expiry of new values only. Touch changes that of others.
     const changed = {
       value,
-      expiresAt: state.value === undefined ? expiresAt(asked.expiry, state) : state.expiresAt,
+      expiresAt:
+        state.value === undefined ? expiresAt(asked.ttl, key.bucket, state, nowMicros) : state.expiresAt,
     };
     made = { ...state, ...changed };
     return changed;

@@ -24,7 +24,8 @@ export async function putLinearizable(
 ): Promise<PutResponse> {
   const { node, how } = run;
   if (showsValue(request)) run.requireRead();
-  const expiry = expiryOf(request.expiry, key.bucket, node.env.clock.wallMicros());
+  // An invalid expiry is rejected before the request goes to the leader.
+  expiryOf(request.expiry, key.bucket, node.env.clock.wallMicros());
   const encoded = encodeValue(value);
   // Without an id, no retry is ever compared with this request.
   const body = hasRequestId(request) ? bodySum('put', encoded) : 0;
@@ -32,10 +33,11 @@ export async function putLinearizable(
   const content = encodeContent({ kind: 'plain', value: encoded });
   let isMerged = false;
   let isRefused = false;
-  const change = (state: AgreedRecord): ChangedValue | undefined => {
+  const change = (state: AgreedRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     isMerged = state.value !== undefined && decodeContent(state.value).kind === 'merged';
     isRefused = content.length > (state.value?.length ?? 0) && node.isFull?.(key.bucket.name) === true;
-    return isMerged || isRefused ? undefined : { value: content, expiresAt: expiresAt(expiry, state) };
+    if (isMerged || isRefused) return undefined;
+    return { value: content, expiresAt: expiresAt(request.expiry, key.bucket, state, nowMicros) };
   };
   const { condition, mark, isRetry } = choices;
   const result = await node.keyOperations.carryOut(

@@ -246,7 +246,7 @@ export function blindWriteMessage(mode: BlindWrite): WireBlindWrite {
 /** The longest lifetime of a value that expires: 100 years of 365.25 days, in microseconds. */
 export const ttlMicrosMax: number = 100 * 365.25 * 86_400 * 1_000_000;
 
-type WireExpiry =
+export type WireExpiry =
   | { readonly $case: 'ttl'; readonly value: Duration }
   | { readonly $case: 'expireTime'; readonly value: Timestamp }
   | { readonly $case: 'keepExpiry' | 'never'; readonly value: boolean }

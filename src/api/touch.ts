@@ -56,7 +56,7 @@ export const touch: ClientOperation<'touch'> = {
     const { bucket, recordKey } = key;
     if (request.expiry === undefined) throw invalid('expiry', 'is required: ttl, expire_time or never');
     const expiry = expiryOf(request.expiry, bucket, env.clock.wallMicros());
-    if (bucket.conflictPolicy === 'linearizable') return await touchLinearizable(request, expiry, key, run);
+    if (bucket.conflictPolicy === 'linearizable') return await touchLinearizable(request, key, run);
     const context = tokens.decode(request.context, recordKey, 'context');
     const requestId = requestIdOf(options?.requestId, 'options.request_id');
     const write = run.write(key, notYetRead, options);

@@ -29,7 +29,7 @@ export const update: ClientOperation<'update'> = {
     const requestId = requestIdOf(options?.requestId, 'options.request_id');
     if (bucket.conflictPolicy === 'linearizable') {
       const changes = linearizableChangesOf(request.changes, bucket, node.limits);
-      const asked = { changes, expiry, fingerprint: fingerprintOf(request) };
+      const asked = { changes, ttl, fingerprint: fingerprintOf(request) };
       const answer = await updateLinearizable(request, asked, key, run);
       return run.mayRead ? answer : { ...answer, value: undefined };
     }

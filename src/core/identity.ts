@@ -55,3 +55,6 @@ export function epochPlace(
   const idsBefore = (Math.floor(replica / stores) - Math.floor(madeWith / stores) + idsOfStore) % idsOfStore;
   return idsBefore * epochsOfId + epoch;
 }
+
+/** Stands for whichever node leads a linearizable key. No data store has this id. */
+export const revisionReplica: ReplicaId = replicaId(1);

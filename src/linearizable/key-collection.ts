@@ -70,7 +70,7 @@ export class KeyCollection {
     };
     function* collectKey(led: Leadership, ledKey: LedKey): Asking<boolean> {
       // The read deletes a value that has expired.
-      const { kind } = yield* serveRequest(led, ledKey, reading, () => env.clock.wallMicros());
+      const { kind } = yield* serveRequest(led, ledKey, reading, leaders.clockOf(key));
       return kind === 'unchanged' && (yield* collectDeletion(led, ledKey, mayCollect));
     }
     await place.carryOut(lead, key, collectKey, env.clock.monotonicMs() + collectMsMax);

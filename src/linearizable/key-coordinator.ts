@@ -9,8 +9,9 @@ import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import { OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
-import { isExpired } from '../core/linearizable/agreed-record.ts';
+import type { AgreedRecord } from '../core/linearizable/agreed-record.ts';
 import type { Asking } from '../core/linearizable/asking.ts';
+import { expires, mayHaveExpired } from '../core/linearizable/expiry.ts';
 import { repairRecord } from '../core/linearizable/key-upkeep.ts';
 import { Leadership, type LedKey } from '../core/linearizable/leadership.ts';
 import { type KnownLeader, NotLeadingError } from '../core/linearizable/not-leading.ts';
@@ -27,7 +28,7 @@ import { EngineError } from '../storage/engine.ts';
 import type { KeyOperation, KeyOperations, KeyReport, KeyResult } from './key-operation.ts';
 import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
 import type { Leaders } from './leaders.ts';
-import type { RequestProgress } from './partition-lead.ts';
+import type { PartitionLeadParts, RequestProgress } from './partition-lead.ts';
 import { type QuorumReadParts, readQuorum } from './quorum-read.ts';
 
 export interface KeyCoordinatorDependencies extends QuorumReadParts {
@@ -36,17 +37,21 @@ export interface KeyCoordinatorDependencies extends QuorumReadParts {
   /** The number of partitions. */
   readonly partitions: number;
   readonly leaders: Leaders;
+  readonly records: Pick<PartitionLeadParts['records'], 'ageMs'>;
   readonly linkOf: (node: NodeId) => Pick<PeerLink, 'call'>;
   /** The replica id of a node's present store. `undefined`: it is not up. */
   readonly storeOf: (node: NodeId) => number | undefined;
   /** Whether a node has answered recently enough to lead. A node counts as up for longer than that. */
   readonly isAnswering: (node: NodeId) => boolean;
+  /** What an operator must do if these replicas cannot regain a majority automatically. */
+  readonly recoveryAdvice?: (replicas: readonly NodeId[]) => string | undefined;
 }
 
 /** A leader that has been silent for this long counts as dead. */
 const silentMsMax = 1_000;
 /** Even a healthy leader may miss a deadline that is shorter than this. */
 const hurriedMsMax = 250;
+const majorityAdvice = 'A linearizable key needs a majority of its replicas. Try again when more are up';
 const pauseMsMax = 50;
 const nothing = new Uint8Array(0);
 
@@ -164,9 +169,22 @@ export class KeyCoordinator implements KeyOperations {
   async #read(operation: KeyOperation): Promise<KeyResult | undefined> {
     const key = this.keyOf(operation.recordKey, operation.bucket.replication);
     const read = await readQuorum(this.#deps, key, operation.seenRevision);
-    // The leader writes the deletion. If only clocks decided, the value could come back.
-    if (read === undefined || isExpired(read.state, this.#deps.env.clock.wallMicros())) return undefined;
+    if (read === undefined) return undefined;
+    // A caller that passes a revision has asked the leader already.
+    if (operation.seenRevision === undefined && this.#mayHaveExpired(key, read.state)) return undefined;
     return { kind: 'unchanged', state: read.state, report: this.#reportOf(read.acked) };
+  }
+
+  #mayHaveExpired(key: AskedKey, state: AgreedRecord): boolean {
+    if (!expires(state)) return false;
+    const { env, records } = this.#deps;
+    try {
+      return mayHaveExpired(state, env.clock.wallMicros(), records.ageMs(key, state));
+    } catch (error) {
+      // If this node's disk fails, the leader can still decide.
+      if (error instanceof EngineError) return true;
+      throw error;
+    }
   }
 
   async #findLeader(operation: KeyOperation): Promise<KeyResult> {
@@ -222,7 +240,7 @@ export class KeyCoordinator implements KeyOperations {
     if (!(lead instanceof Leadership)) return { kind: 'not-leading', leader: lead };
     const progress: RequestProgress = { acked: 0, hasReachedMajority: false };
     const serve = (round: Leadership, ledKey: LedKey): Asking<ServedRequest> =>
-      serveRequest(round, ledKey, request, () => env.clock.wallMicros());
+      serveRequest(round, ledKey, request, leaders.clockOf(key));
     let served: ServedRequest;
     try {
       served = await partition.carryOut(lead, key, serve, deadlineMs, progress);
@@ -311,7 +329,9 @@ export class KeyCoordinator implements KeyOperations {
     if (isMajority(groups, isThere)) return;
     const lacking = groups.find((group) => !isMajority([group], isThere)) ?? [];
     const alive = lacking.filter(isThere).length;
-    throw new OperationError({ kind: 'not-enough-replicas', required: quorumOf(lacking.length), alive });
+    const advice = this.#deps.recoveryAdvice?.(owners.homesOf(key)) ?? majorityAdvice;
+    const required = quorumOf(lacking.length);
+    throw new OperationError({ kind: 'not-enough-replicas', required, alive, advice });
   }
 
   /** A new cluster with linearizable buckets gets a map with their voters as soon as all members are up. */

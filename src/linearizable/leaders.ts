@@ -2,6 +2,7 @@
 
 import { PartitionTable } from '../core/layout/partition-table.ts';
 import type { KeyPartition } from '../core/layout/voting-stores.ts';
+import type { ExpiryClock } from '../core/linearizable/expiry.ts';
 import type { AskedKey } from '../core/linearizable/owner-question.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { bytesOfName } from '../env/key-name.ts';
@@ -49,6 +50,20 @@ export class Leaders {
       });
     }
     return lead;
+  }
+
+  /** The clock by which this node, as the leader, decides whether the key has expired. */
+  clockOf(key: AskedKey): ExpiryClock {
+    const { env, records, onUnsettled } = this.#deps;
+    return {
+      wallMicros: () => env.clock.wallMicros(),
+      ageMs: (record) => {
+        const ageMs = records.ageMs(key, record);
+        // This node missed the write. The lifetime starts over when the key is written again, and this node then stores it.
+        if (ageMs === undefined) onUnsettled(key);
+        return ageMs ?? 0;
+      },
+    };
   }
 
   /** Partitions that this node leads now. */

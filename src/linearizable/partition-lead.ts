@@ -41,6 +41,8 @@ export interface PartitionLeadParts extends OwnersQuestionParts, CandidacyParts 
   readonly records: {
     /** See `AgreedRecords.own`. Throws EngineError. */
     own(key: AskedKey): AgreedRecord | undefined;
+    /** See `AgreedRecords.ageMs`. Throws EngineError. */
+    ageMs(key: AskedKey, record: AgreedRecord): number | undefined;
   };
   /** Whether so much is waiting for this node's disk, or missing on it, that another node should lead. */
   readonly isDiskBehind: () => boolean;

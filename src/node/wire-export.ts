@@ -1,6 +1,7 @@
 /** Exports and imports records. Part of the composition root. */
 
 import { exportService } from '../api/export-service.ts';
+import { RevisionAdvance } from '../api/revision-advance.ts';
 import type { Service } from '../client-port/service.ts';
 import type { Config } from '../config/config.ts';
 import type { NodeParts } from './wiring.ts';
@@ -11,6 +12,7 @@ export function wireExport(parts: NodeParts, { timeouts, limits }: Config): Serv
     {
       ...parts,
       buckets: layout.buckets,
+      revisions: new RevisionAdvance(parts.reconfiguration.administration, layout),
       coordination: parts.coordinator,
       operations: keyValue.operations,
       layoutVersion: () => layout.version,

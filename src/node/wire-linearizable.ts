@@ -69,12 +69,11 @@ export function wireLinearizable(
     node === self ? replicaId : peers.link(node).peer?.replicaId;
   const recoveryAdvice = (replicas: readonly NodeId[]): string | undefined =>
     keyRecoveryAdvice(layout.map, replicas, storeOf);
-  const shared = { env, clock: env.clock, self, owners, clientOf, layout, storeOf, recoveryAdvice };
+  const shared = { env, clock: env.clock, self, owners, clientOf, layout, storeOf, records: agreed };
   const leaders = new Leaders({
     ...shared,
     questions: new Deadlines<OwnersQuestion>(env, (question) => question.end()),
     leader: { store: replicaId, process: options.startedAtMicros },
-    records: agreed,
     promiseOf: (place) => store.promises.get(place),
     isUp: isAnswering,
     isDiskBehind: () => store.queuedBytes > queuedBytesMax || storeRefill.isCopying,
@@ -89,6 +88,7 @@ export function wireLinearizable(
     ...shared,
     isUp,
     isAnswering,
+    recoveryAdvice,
     latencyMs: (node) => peers.latencyMs(node),
     hash64: keyHash64,
     partitions: layout.partitions,

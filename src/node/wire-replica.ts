@@ -123,6 +123,7 @@ export async function wireReplica(
     promises: store.promises,
     crc32,
     roundsFrom: () => layout.map.roundsFrom ?? 0,
+    ageMs: (key, record) => judged.judge.ageMs(key, record),
     startedAtMicros: wallMicros(),
   });
   const records = new PlacedRecords({

@@ -57,6 +57,7 @@ export function wireChangeFeed(
     partitions: layout.partitions,
     partitionOf: (recordKey) => partitionOf(tokenOf(keyHash64, recordKey), layout.partitions),
     ownerClassOf: layout.ownerClassOf,
+    deletedBy: (bucket) => layout.map.deleted?.find(({ name }) => name === bucket)?.by ?? 0,
     placementFor: layout.placementFor,
   };
   const shown: ShowRecord = (recordKey) => {

@@ -8,6 +8,7 @@ import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import {
   addBucket,
+  advanceRevisions,
   type BucketChange,
   type BucketSettings,
   changeBucket,
@@ -43,6 +44,7 @@ export interface AdministrationDependencies {
   /** Of this node's store. All members have the same format. */
   readonly identity: { readonly format: number; readonly replicaId: number };
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'locatedMap' | 'hash64'>;
+  readonly wallMicros: () => number;
   readonly next: NextMap;
   readonly reports: MemberReports;
   readonly observer: ChangeObserver;
@@ -181,7 +183,12 @@ export class ClusterAdministration implements Administration {
   }
 
   deleteBucket(name: string): Promise<DecidedMap | Refusal> {
-    return this.#changeMap((map) => deleteBucket(map, name));
+    return this.#changeMap((map) => deleteBucket(map, name, this.#deps.wallMicros()));
+  }
+
+  advanceRevisions(revision: number): Promise<DecidedMap | Refusal> {
+    const nowMicros = this.#deps.wallMicros();
+    return this.#changeMap((map) => advanceRevisions(map, revision, nowMicros));
   }
 
   changeAccess(

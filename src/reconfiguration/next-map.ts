@@ -68,12 +68,13 @@ export class NextMap {
       lost === undefined ? electorateOf(present, draft.change?.without) : survivorsOf(present, lost);
     const before = present.deciders.filter(({ node }) => lost?.includes(node) !== true);
     const voters = this.#votersOf(draft, level);
-    const roundsFrom = voters && roundsFromOf(present, { ...draft, voters });
+    const roundsFrom =
+      voters && roundsFromOf({ ...present, roundsFrom: draft.roundsFrom ?? 0 }, { ...draft, voters });
     const next: ClusterMap = {
       ...draft,
       deciders: this.#decidersOf(draft, before),
       ...(voters && { voters }),
-      ...(roundsFrom !== undefined && { roundsFrom }),
+      ...(roundsFrom && { roundsFrom }),
     };
     const outcome = await proposeMap({ env, calls, voter: keeper.voter }, present, next, electorate);
     if (outcome.kind === 'undecided') return outcome;

@@ -58,6 +58,7 @@ export class Reconfiguration {
     const next = new NextMap({ env, layout, calls, keeper: this.keeper, store, greetingOf });
     this.administration = new ClusterAdministration({
       ...dependencies,
+      wallMicros: () => env.clock.wallMicros(),
       next,
       reports: new MemberReports(calls, monotonicMs),
       observer: new ChangeObserver(layout, monotonicMs),

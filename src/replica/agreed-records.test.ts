@@ -24,7 +24,7 @@ async function openOwner(roundsFrom: () => number = () => 0): Promise<AgreedReco
   const changes = { changed: () => undefined, isWalked: () => false };
   const pending = new PendingRecords(new RecordStore(shared), changes, new RecordCache(1_000));
   const promises = await openPromiseStore(shared, linearizableFormat);
-  return new AgreedRecords({ pending, promises, crc32, roundsFrom, startedAtMicros: 1 });
+  return new AgreedRecords({ pending, promises, crc32, roundsFrom, ageMs: () => 0, startedAtMicros: 1 });
 }
 
 const keyOf = (name: string): AskedKey => ({
@@ -100,7 +100,7 @@ function ownerAfterReadErrors() {
       take: async () => {},
     },
     promises: { get: () => noPromise, storing: () => undefined, put: async () => {} },
-    ...{ crc32, roundsFrom: () => 0, startedAtMicros: 1 },
+    ...{ crc32, roundsFrom: () => 0, ageMs: () => 0, startedAtMicros: 1 },
   });
   const store = (name: string, counter: number) =>
     owner.answer(keyOf(name), { kind: 'store', record: recordOf(1, counter), mends: 0 }).outcome;

@@ -31,6 +31,7 @@ import {
   withFloor,
   withRound,
 } from '../core/linearizable/partition-promise.ts';
+import { revisionFloor } from '../core/linearizable/revision-floor.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { NewestRecord, PendingRecords } from './pending-records.ts';
 
@@ -47,6 +48,8 @@ export interface AgreedRecordsDependencies {
   readonly crc32: (bytes: Uint8Array) => number;
   /** Leaders may only take greater rounds than this: see `ClusterMap`. */
   readonly roundsFrom: () => number;
+  /** For how long this store has held the newest record of a key that expires, in elapsed time. */
+  readonly ageMs: (key: AskedKey, record: Uint8Array) => number;
   /** When this process began, in microseconds since 1970. */
   readonly startedAtMicros: number;
 }
@@ -143,6 +146,13 @@ export class AgreedRecords {
     return decodeAgreedRecord(newest.bytes);
   }
 
+  /** For how long this store has held a record that expires. `undefined`: the store has another record, or none. */
+  ageMs(key: AskedKey, { stamp }: AgreedRecord): number | undefined {
+    const newest = this.#deps.pending.newest(key);
+    if (newest.kind !== 'found' || stampOfRecord(newest.bytes) !== stamp) return undefined;
+    return this.#deps.ageMs(key, newest.bytes);
+  }
+
   /** Takes over the promises of another owner, because this store will vote together with it, or in the place of one that did. */
   async learn(place: KeyPartition, { round, leader, floor }: PartitionPromise): Promise<void> {
     const { promises } = this.#deps;
@@ -193,7 +203,7 @@ export class AgreedRecords {
 
   /** `newest`: what was held before. `isWanted`: whether the caller asks for the record. */
   #replyOf(place: KeyPartition, answer: OwnerAnswer, newest: NewestRecord, isWanted: boolean): OwnerReply {
-    const { floor, round, leader } = this.#deps.promises.get(place);
+    const { floor: collected, round, leader } = this.#deps.promises.get(place);
     if (answer.kind === 'refused') {
       // If the record has a later round than the promised one, its leader is not known.
       return { ...answer, leader: answer.round === round ? leader : undefined };
@@ -201,6 +211,8 @@ export class AgreedRecords {
     if (answer.kind === 'damaged') return answer;
     const bytes = newest.kind === 'found' ? newest.bytes : undefined;
     const stamp = bytes === undefined ? 0 : stampOfRecord(bytes);
+    // An absent key must not match a revision from before a restore or from a deleted bucket.
+    const floor = Math.max(collected, revisionFloor(this.#deps.roundsFrom()));
     return { kind: 'done', stamp, floor, record: isWanted ? bytes : undefined };
   }
 }

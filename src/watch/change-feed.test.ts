@@ -18,6 +18,7 @@ const layout: WatchedLayout = {
   partitions: 1,
   partitionOf: () => partition,
   ownerClassOf: () => 0,
+  deletedBy: () => 0,
   placementFor: () => ({
     homes: () => [nodeId('n1'), other, nodeId('n3')],
     ownedPartitions: () => [partition],

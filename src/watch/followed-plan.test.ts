@@ -30,3 +30,15 @@ test('a token from before a change of owners says nothing of homes that are not 
   expect(plans.goOn({ ...point, map: 0 }, isNotLost)).toBeUndefined();
   expect(plans.goOn({ ...point, map: 0 }, () => true)?.point).toMatchObject({ map: 1, others: [], places });
 });
+
+test('a watch from before its bucket was deleted and recreated has a gap', () => {
+  const keys = { kind: 'key', recordKey: Buffer.from('b\0k') } as const;
+  const plan = new FollowedPlans(dependencies, keys).choose(() => true) ?? expect.fail('no replica is up');
+  const layout = { ...dependencies.layout, version: 4, deletedBy: () => 2 };
+  const recreated = new FollowedPlans({ ...dependencies, layout }, keys);
+  const places = [{ node: nodeId('n2'), log: 1, position: 5, readTo: 5 }];
+  const point = { isSynced: true, plan: plan.sum, map: 1, places, others: [], ahead: [] };
+  expect(recreated.renewed(plan)).toBeUndefined();
+  expect(recreated.goOn(point, () => true)).toBeUndefined();
+  expect(recreated.goOn({ ...point, map: 3 }, () => true)?.point).toMatchObject({ places });
+});

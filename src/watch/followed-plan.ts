@@ -90,7 +90,7 @@ export class FollowedPlans {
    * without a gap.
    */
   goOn(point: ResumePoint, canGoOn: (place: LogPlace) => boolean): MovedPlan | undefined {
-    if (point.places.length === 0) return undefined;
+    if (point.places.length === 0 || this.#wasDeletedAfter(point.map)) return undefined;
     // Under another map, its places and what it says about other homes may concern other partitions.
     if (this.withList(point.places.map(({ node }) => node))?.sum !== point.plan) return undefined;
     const known = point.map === this.#deps.layout.version ? point : { ...point, others: [] };
@@ -103,8 +103,14 @@ export class FollowedPlans {
   /** The same plan under the present map. `undefined`: under this map, some partition would be followed at another home. */
   renewed(plan: FollowedPlan): FollowedPlan | undefined {
     if (plan.version === this.#deps.layout.version) return plan;
+    if (this.#wasDeletedAfter(plan.version)) return undefined;
     const now = this.withList(plan.list);
     return now?.places.every((place, at) => place === plan.places[at]) === true ? now : undefined;
+  }
+
+  /** The change logs have no entries for the keys that disappeared with a deleted bucket, so a watch from before it has a gap. */
+  #wasDeletedAfter(mapNumber: number): boolean {
+    return this.#deps.layout.deletedBy(this.bucket) > mapNumber;
   }
 
   get #partitions(): readonly PartitionId[] {

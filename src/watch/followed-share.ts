@@ -16,6 +16,8 @@ export interface WatchedLayout {
   readonly partitionOf: (recordKey: Uint8Array) => PartitionId;
   /** See core/layout/owner-class.ts. `undefined`: there is no such bucket any more. */
   readonly ownerClassOf: (bucket: string) => number | undefined;
+  /** The number of the last map that deleted a bucket with this name, or 0 if none did. */
+  readonly deletedBy: (bucket: string) => number;
   readonly placementFor: (ownerClass: number) => {
     homes(partition: PartitionId): readonly NodeId[];
     ownedPartitions(node: NodeId): readonly PartitionId[];

@@ -13,6 +13,7 @@ const layout = {
   partitions: 2,
   partitionOf: () => partitionId(0),
   ownerClassOf: () => 0,
+  deletedBy: () => 0,
   placementFor: () => placement,
 };
 const share = { ownerClass: 0, partitions, has: () => true, others: new Set([other]) };

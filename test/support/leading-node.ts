@@ -99,13 +99,13 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
     ...parts,
     env,
     isUp,
+    records: { own: () => held, ageMs: () => 0 },
     storeOf: (node: NodeId) => (isUp(node) ? homes.indexOf(node) + 1 : undefined),
   };
   const leaders = new Leaders({
     ...shared,
     isDiskBehind,
     leader: { store: 1, process: 1 },
-    records: { own: () => held },
     promiseOf: () => promise,
     onDamaged: () => {},
     onTaken: () => {},

@@ -45,6 +45,7 @@ export function scriptedHomes(env: FakeEnv, { homes, answer }: HomesScript): Wat
       partitions: homes.length,
       partitionOf: () => partitionId(0),
       ownerClassOf: () => 0,
+      deletedBy: () => 0,
       placementFor: () => placement,
     },
     crc32,

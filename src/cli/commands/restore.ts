@@ -10,6 +10,7 @@ import { type BackupBucket, type BackupManifest, readManifest } from '../export/
 import type { ImportTotals } from '../export/import-run.ts';
 import type { PlannedBucket } from '../export/planned-bucket.ts';
 import {
+  advanceRevisions,
   backupProblems,
   bucketImport,
   createBucket,
@@ -135,6 +136,12 @@ async function prepare(
   const planned = await planBuckets(client, manifest, names, flags.into);
   // Anyone who names the target knows it.
   if (flags.into === undefined) for (const one of planned) refuseOtherPolicy(one, directory, flags);
+  // This comes before the buckets are created, because clients may take locks as soon as a bucket exists.
+  const linearizable = planned.find(({ settings }) => settings['conflict_policy'] === 'linearizable');
+  if (linearizable !== undefined && !(await advanceRevisions(client, manifest, linearizable.name)))
+    note(
+      'this node runs release 0.2.0, so revisions and fencing tokens may repeat. Upgrade it, and restore again before clients connect',
+    );
   const isOld = Date.now() - Date.parse(manifest.begun) > dayMs;
   for (const one of planned) {
     if (!one.exists) await createBucket(client, one);

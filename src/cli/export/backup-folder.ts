@@ -40,6 +40,8 @@ export interface BackupManifest {
   readonly configuration: { readonly buckets: readonly BucketSettings[] };
   /** The number of the cluster map that had these buckets, or of a newer one. */
   readonly mapNumber?: number;
+  /** A restore advances the revisions of linearizable keys past this one. Backups of release 0.2.0 lack it. */
+  readonly revisionFloor?: number;
   /** Roles, identities and quotas, without tokens. `null`: whoever made the backup may not see them. */
   readonly access: unknown;
   readonly buckets: readonly BackupBucket[];

@@ -37,11 +37,12 @@ export async function openBackup(
   note: (text: string) => void,
 ): Promise<BackupManifest> {
   const found = await readManifest(directory);
-  const { text, mapNumber } = await client.read(async (node) => {
-    const { configuration } = await node.call(ClusterServiceDefinition, 'exportConfiguration', {});
+  const { text, mapNumber, revisionFloor } = await client.read(async (node) => {
+    const exported = await node.call(ClusterServiceDefinition, 'exportConfiguration', {});
+    const { configuration, revisionFloor = 0 } = exported;
     // Asked behind that, so that no bucket is newer than the map with this number.
     const { topology } = await node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false });
-    return { text: configuration, mapNumber: topology?.epoch ?? 0 };
+    return { text: configuration, revisionFloor, mapNumber: topology?.epoch ?? 0 };
   });
   const configuration = JSON.parse(text) as BackupManifest['configuration'] & { cluster: { id: string } };
   const cluster = configuration.cluster.id;
@@ -71,6 +72,7 @@ export async function openBackup(
     finished: null,
     configuration,
     mapNumber,
+    revisionFloor,
     access: (await accessOf(client)) ?? found?.access ?? null,
     buckets,
   };

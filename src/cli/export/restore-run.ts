@@ -55,6 +55,26 @@ export async function createBucket(client: ClusterClient, { name, settings }: Pl
   await client.write((node) => node.call(ClusterServiceDefinition, 'createBucket', request));
 }
 
+/**
+ * Makes the cluster skip the revisions and fencing tokens that the backup's cluster has used. Resolves with false if the node runs
+ * a release that can't. Throws CallFailure.
+ */
+export async function advanceRevisions(
+  client: ClusterClient,
+  { revisionFloor: minRevision = 0 }: BackupManifest,
+  bucket: string,
+): Promise<boolean> {
+  try {
+    await client.write((node) =>
+      node.call(ClusterServiceDefinition, 'advanceRevisions', { bucket, minRevision }),
+    );
+    return true;
+  } catch (error) {
+    if (error instanceof CallFailure && error.code === 'UNIMPLEMENTED') return false;
+    throw error;
+  }
+}
+
 /** An import of the bucket's files, which has not begun. */
 export function bucketImport(
   client: ClusterClient,

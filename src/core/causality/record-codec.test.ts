@@ -238,9 +238,10 @@ describe('context token', () => {
   });
 
   test.for<[string, CausalContext, boolean]>([
-    ['2^48 writes', { ...emptyContext, clock: [dot(1, 1, 2 ** 48)] }, true],
-    ['more', { ...emptyContext, clock: [dot(1, 1, 2 ** 48 + 1)] }, false],
-    ['more, in a single dot', { ...emptyContext, dots: [dot(1, 1, 2 ** 48 + 1)] }, false],
+    ['2^48 writes', { ...emptyContext, clock: [dot(2, 1, 2 ** 48)] }, true],
+    ['more', { ...emptyContext, clock: [dot(2, 1, 2 ** 48 + 1)] }, false],
+    ['more, in a single dot', { ...emptyContext, dots: [dot(2, 1, 2 ** 48 + 1)] }, false],
+    ['the largest revision of a linearizable key', { ...emptyContext, clock: [dot(1, 1, 2 ** 52)] }, true],
     ['the year 2112', { ...emptyContext, writtenAt: 2 ** 52 }, true],
     ['later', { ...emptyContext, writtenAt: 2 ** 52 + 1 }, false],
   ])('forged numbers leave room to go on: %s', ([, context, isValid]) => {

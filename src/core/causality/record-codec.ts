@@ -33,6 +33,7 @@ import { equalBytes } from '../bytes.ts';
 import { grouped, invalid } from '../coordinator/failure.ts';
 import { StateReader, StateWriter } from '../crdt/state-codec.ts';
 import { decodeState, encodeState, type TypedState } from '../crdt/typed-state.ts';
+import { revisionReplica } from '../identity.ts';
 import {
   clockLength,
   closedClockLength,
@@ -282,7 +283,12 @@ const bindingLength = 8;
  * A token is not a signature, so its numbers are limited. With greater ones, a forged token could leave the store no number to
  * continue from. No key is written 2^48 times.
  */
-export const tokenCounterMax: number = 2 ** 48;
+const tokenCounterMax = 2 ** 48;
+
+/** Whether a client may name this write. Revisions of linearizable keys skip ahead, and no store continues from one that a client names. */
+export function isCounterInBounds({ replica, counter }: Dot): boolean {
+  return counter <= (replica === revisionReplica ? counterMax : tokenCounterMax);
+}
 
 /** Largest token, in bytes: about 300 actors. */
 export const contextBytesMax = 4096;
@@ -336,7 +342,7 @@ export function decodeContext(token: Uint8Array, binding: Uint8Array, crc32: Crc
     const dots = readClock(reader);
     if (reader.remaining !== 0) return unreadable('damaged: bytes after its end');
     if (writtenAt > timeMicrosMax) return unreadable('its time is out of bounds');
-    if ([...clock, ...dots].some((entry) => entry.counter > tokenCounterMax && !isClosed(entry)))
+    if ([...clock, ...dots].some((entry) => !isCounterInBounds(entry) && !isClosed(entry)))
       return unreadable('a counter is out of bounds');
     return { kind: 'context', context: { clock, dots, writtenAt } };
   } catch (error) {

@@ -84,7 +84,7 @@ test('a record that was written by hand is refused with the field that is wrong'
   expect(fieldOf({ ...siblings, clock: [blue.dot, red.dot] })).toBe('clock.entries[1]');
   expect(fieldOf({ ...siblings, clock: [dot(1, allWrites), dot(1, 1, 2)] })).toBe('versions[1].version.dot');
   expect(fieldOf({ clock: [dot(1, 1), dot(1, allWrites, 2)], versions: [] })).toBe('clock.entries[1]');
-  expect(fieldOf({ clock: [dot(1, 2 ** 49)], versions: [] })).toBe('clock.entries[0]');
+  expect(fieldOf({ clock: [dot(2, 2 ** 49)], versions: [] })).toBe('clock.entries[0]');
   expect(fieldOf({ clock: [dot(0, 1)], versions: [] })).toBe('clock.entries[0]');
   expect(fieldOf({ ...siblings, versions: [blue, red] })).toBe('versions[1].version.dot');
   expect(fieldOf({ ...siblings, versions: [{ ...red, writtenAt: 0 }] })).toBe(

@@ -14,7 +14,7 @@ import {
 } from '../causality/clocks.ts';
 import { hasClosed, lastEpoch } from '../causality/closed-epochs.ts';
 import type { Version, VersionedRecord } from '../causality/record.ts';
-import { tokenCounterMax } from '../causality/record-codec.ts';
+import { isCounterInBounds } from '../causality/record-codec.ts';
 
 export interface RecordProblem {
   /** In the names of the proto files. */
@@ -51,8 +51,7 @@ function versionProblem(
   known: VectorClock,
   field: string,
 ): RecordProblem | undefined {
-  if (!isName(dot) || dot.counter > tokenCounterMax)
-    return { field: `${field}.dot`, problem: 'names no write' };
+  if (!isName(dot) || !isCounterInBounds(dot)) return { field: `${field}.dot`, problem: 'names no write' };
   if (!covers(known, dot))
     return {
       field: `${field}.dot`,
@@ -75,7 +74,7 @@ function clockProblem(clock: VectorClock, field: string): RecordProblem | undefi
     const before = clock[index - 1];
     const at = `${field}.entries[${index}]`;
     if (!isName(entry)) return { field: at, problem: 'names no write' };
-    if (entry.counter > tokenCounterMax && !isClosed(entry))
+    if (!isCounterInBounds(entry) && !isClosed(entry))
       return { field: at, problem: 'has too large a counter' };
     if (before !== undefined && compareActors(before, entry) >= 0)
       return {

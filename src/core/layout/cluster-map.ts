@@ -92,7 +92,7 @@ export interface ClusterMap {
   readonly deleted?: readonly DeletedBucket[];
   /** Sorted by node. Missing: there never was a linearizable bucket. See `voting-stores.ts`. */
   readonly voters?: readonly VotingStore[];
-  /** Leaders of linearizable keys take greater rounds only. See `roundsFromOf`. */
+  /** Leaders of linearizable keys take greater rounds only. See `roundsFromOf` and `revision-floor.ts`. */
   readonly roundsFrom?: number;
   /** Who may do what. Missing: everybody may do everything. */
   readonly access?: AccessPolicy;

@@ -13,9 +13,9 @@ export interface AgreedRecord {
    * unchanged gets a new stamp and keeps its revision.
    */
   readonly revision: number;
-  /** Microseconds since 1970, by the leader's clock. For people. */
+  /** Microseconds since 1970, by the leader's clock. */
   readonly writtenAt: number;
-  /** Microseconds since 1970. `undefined`: never. */
+  /** Microseconds since 1970, by the same clock. `undefined`: never. `expiry.ts` decides when the value expires. */
   readonly expiresAt: number | undefined;
   /** The last requests that were applied to the key: see `applied-requests.ts`. */
   readonly requests: Uint8Array;
@@ -39,9 +39,4 @@ export function absentSince(floor: number): AgreedRecord {
     forgotten: floor,
     value: undefined,
   };
-}
-
-/** Whether the value has expired, and the leader has not deleted it yet. */
-export function isExpired({ value, expiresAt }: AgreedRecord, nowMicros: number): boolean {
-  return value !== undefined && expiresAt !== undefined && expiresAt <= nowMicros;
 }

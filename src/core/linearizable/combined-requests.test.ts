@@ -26,10 +26,7 @@ class HotKey {
   begin(request: KeyRequest): void {
     const key = this.lead.use('k', () => undefined);
     key.latest ??= { ...none };
-    this.#goOn(
-      serveRequest(this.lead, key, request, () => 1),
-      undefined,
-    );
+    this.#goOn(serveRequest(this.lead, key, request, { wallMicros: () => 1, ageMs: () => 0 }), undefined);
   }
 
   /** Answers the oldest write, and wakes those that wait for its end. */

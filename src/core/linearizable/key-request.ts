@@ -27,9 +27,11 @@ export interface KeyRequest {
   readonly condition: Condition | undefined;
   /**
    * What the write makes of a key in this state. `undefined`: it cannot be done, so nothing is written, as if the condition were
-   * false. A request without `change` only reads. `stamp`: that of the record which it makes.
+   * false. A request without `change` only reads. `stamp` and `nowMicros` are those of the new record.
    */
-  readonly change: ((state: AgreedRecord, stamp: number) => ChangedValue | undefined) | undefined;
+  readonly change:
+    | ((state: AgreedRecord, stamp: number, nowMicros: number) => ChangedValue | undefined)
+    | undefined;
   /** `undefined`: a request that is sent again counts again. */
   readonly mark: RequestMark | undefined;
   /** Whether the client may have sent the request before. */
@@ -77,7 +79,7 @@ export function decideRequest(
     return { kind: isRetry && mark !== undefined && isOld ? 'forgotten' : 'unchanged' };
   }
   const stamp = nextStamp();
-  const changed = change(state, stamp);
+  const changed = change(state, stamp, nowMicros);
   if (changed === undefined) return { kind: 'unchanged' };
   const { value, expiresAt, keepsRevision } = changed;
   const kept = mark && withRequest(state.requests, mark, stamp, requestsMax);

@@ -5,10 +5,9 @@
 
 import { type Actor, type Dot, emptyClock, type VectorClock } from '../causality/clocks.ts';
 import type { CausalContext } from '../causality/record.ts';
-import { replicaId } from '../identity.ts';
+import { revisionReplica } from '../identity.ts';
 
-/** Stands for whoever leads. No data store has this id. */
-export const agreedWriter: Actor = { replica: replicaId(1), epoch: 1 };
+export const agreedWriter: Actor = { replica: revisionReplica, epoch: 1 };
 
 /** `undefined` for a key that was never written. */
 export function dotOfRevision(revision: number): Dot | undefined {

@@ -24,15 +24,21 @@ const shownBy = (owner: number, record: AgreedRecord | undefined): ShownState =>
   ...{ owner, record, stamp: record?.stamp ?? 0, floor: 0 },
 });
 
+const clockAt = (nowMicros: number, ageMs = 0) => ({ wallMicros: () => nowMicros, ageMs: () => ageMs });
+
 /** Plays the owners: `answers` are given one after the other. Returns what they were asked, and the outcome. */
 function play(
   lead: Leadership,
   request: KeyRequest,
   answers: readonly (readonly ShownState[] | undefined)[],
-  { own, nowMicros = 50 }: { readonly own?: AgreedRecord; readonly nowMicros?: number } = {},
+  {
+    own,
+    nowMicros = 50,
+    ageMs,
+  }: { readonly own?: AgreedRecord; readonly nowMicros?: number; readonly ageMs?: number } = {},
 ): { readonly asked: readonly OwnersCall[]; readonly served: ServedRequest } {
   const key: LedKey = lead.use('k', () => own);
-  const steps = serveRequest(lead, key, request, () => nowMicros);
+  const steps = serveRequest(lead, key, request, clockAt(nowMicros, ageMs));
   const asked: OwnersCall[] = [];
   let step = steps.next();
   for (const answer of answers) {
@@ -83,11 +89,47 @@ test('what the leader has written itself is shown when a majority has confirmed 
 
 test('a value whose time is over is deleted before anybody is told that it is gone', () => {
   const answers = [[shownBy(1, found), shownBy(2, found)], []];
-  const { asked, served } = play(new Leadership(2, groups), read, answers, { nowMicros: 100 });
+  const { asked, served } = play(new Leadership(2, groups), read, answers, { nowMicros: 100, ageMs: 1 });
   expect(asked.map(({ kind }) => kind)).toEqual(['read', 'write']);
   // It has a revision of its own: a client that had seen the value must not take the key for unchanged.
   expect(served).toMatchObject({ state: { value: undefined, revision: stampOf(2, 1) } });
 });
+
+const second = 1_000_000;
+const hour = 3_600 * second;
+
+test.each([
+  ['a lock outlives a forward clock step', 60 * second, 120 * second, 59_999, true],
+  ['a lock expires despite a backward clock step', 60 * second, -120 * second, 60_000, false],
+  ['a long lifetime survives a step in its first hour', 48 * hour, 49 * hour, 3_599_999, true],
+  [
+    'the wall clock ends a long lifetime after an hour on this replica',
+    48 * hour,
+    48 * hour,
+    3_600_000,
+    false,
+  ],
+  ['a long lifetime lasts until its end', 48 * hour, 47 * hour, 47 * 3_600_000, true],
+])('%s', (_name, lifetime, wallElapsed, ageMs, isAlive) => {
+  const own = { ...found, stamp: stampOf(2, 0), writtenAt: hour, expiresAt: hour + lifetime };
+  const { served } = play(new Leadership(2, groups), read, [[], []], {
+    own,
+    nowMicros: hour + wallElapsed,
+    ageMs,
+  });
+  expect(served).toMatchObject({ kind: 'unchanged', state: { value: isAlive ? found.value : undefined } });
+});
+
+test.each([120 * second, -120 * second])(
+  'a write that keeps the expiry keeps the remaining lifetime after a clock step of %i µs',
+  (step) => {
+    const own = { ...found, stamp: stampOf(2, 0), writtenAt: hour, expiresAt: hour + 60 * second };
+    const keep: KeyRequest = { ...read, change: ({ value, expiresAt }) => ({ value, expiresAt }) };
+    const nowMicros = hour + 10 * second + step;
+    const { asked } = play(new Leadership(2, groups), keep, [[]], { own, nowMicros, ageMs: 10_000 });
+    expect(asked).toMatchObject([{ record: { writtenAt: nowMicros, expiresAt: nowMicros + 50 * second } }]);
+  },
+);
 
 test('a write that got no majority is uncertain, and is made certain before the key is shown', () => {
   const lead = new Leadership(2, groups);
@@ -103,10 +145,10 @@ test('a write that got no majority is uncertain, and is made certain before the 
 test('a reader waits for the write that is under way', () => {
   const lead = new Leadership(2, groups);
   const key = lead.use('k', () => undefined);
-  const writer = serveRequest(lead, key, put, () => 50);
+  const writer = serveRequest(lead, key, put, clockAt(50));
   writer.next();
   expect(writer.next([shownBy(1, found), shownBy(2, found)]).value).toMatchObject({ kind: 'write' });
-  const reader = serveRequest(lead, key, read, () => 50);
+  const reader = serveRequest(lead, key, read, clockAt(50));
   expect(reader.next().value).toEqual({ kind: 'wait', stamp: stampOf(2, 1) });
   expect(writer.next([]).done).toBe(true);
   // The write began before the read, so it has confirmed nothing.

@@ -1,8 +1,9 @@
 /** How a leader carries out the request of a client. */
 
-import { type AgreedRecord, isExpired } from './agreed-record.ts';
+import type { AgreedRecord } from './agreed-record.ts';
 import type { Asking } from './asking.ts';
 import { waitForTurn, withWaiting } from './combined-requests.ts';
+import { type ExpiryClock, expires, onCurrentClock, remainingMicros } from './expiry.ts';
 import { latestState, settle, writeRecord } from './key-agreement.ts';
 import { decideRequest, type KeyRequest } from './key-request.ts';
 import type { Leadership, LedKey } from './leadership.ts';
@@ -24,7 +25,7 @@ export function* serveRequest(
   lead: Leadership,
   key: LedKey,
   request: KeyRequest,
-  wallMicros: () => number,
+  clock: ExpiryClock,
 ): Asking<ServedRequest> {
   // When the owners are asked for the key anyway, their answers also say that the round stands.
   const isConfirmed = key.latest === undefined;
@@ -37,10 +38,16 @@ export function* serveRequest(
   // Others may have written it while this request waited.
   const latest = key.latest as AgreedRecord;
   // From here to the write there is no `yield`, so no two requests start from the same state.
-  const nowMicros = wallMicros();
-  const state = isExpired(latest, nowMicros) ? deleteExpired(lead, key, latest, nowMicros) : latest;
+  const nowMicros = clock.wallMicros();
+  let state = latest;
+  let current = latest;
+  if (expires(latest)) {
+    const remaining = remainingMicros(latest, nowMicros, clock.ageMs(latest));
+    if (remaining > 0) current = onCurrentClock(latest, nowMicros, remaining);
+    else current = state = deleteExpired(lead, key, latest, nowMicros);
+  }
   const rules = { nowMicros, requestsMax: lead.options.requestsMax, nextStamp: () => lead.nextStamp() };
-  const decision = decideRequest(state, request, rules);
+  const decision = decideRequest(current, request, rules);
   switch (decision.kind) {
     case 'write': {
       const { record } = decision;

@@ -89,8 +89,11 @@ const arrivingMin = 4_096;
 export class TombstoneJudge {
   readonly #deps: TombstoneJudgeDependencies;
   readonly #options: TombstoneJudgeOptions;
-  /** Tombstones that were on their way to the disk at the last check, and when they arrived. */
-  readonly #arriving = new Map<string, { readonly recordKey: Uint8Array; readonly atMs: number }>();
+  /** Tombstones that were on their way to the disk at the last check, and when their first and last changes arrived. */
+  readonly #arriving = new Map<
+    string,
+    { readonly recordKey: Uint8Array; readonly atMs: number; lastMs: number }
+  >();
   /** The number of them at which they are checked again. */
   #checkAt = arrivingMin;
   readonly #otherHomes = new WeakMap<readonly NodeId[], readonly NodeId[]>();
@@ -182,6 +185,21 @@ export class TombstoneJudge {
     return arrivedAtMs !== undefined && deletableBeforeMs !== undefined && arrivedAtMs < deletableBeforeMs;
   }
 
+  /**
+   * For how long this store has held the newest record of a key that expires, in running time. The result is never too large.
+   * Throws EngineError.
+   */
+  ageMs({ recordKey, partition }: Omit<JudgedPlace, 'bucket'>, record: Uint8Array): number {
+    const { store, runningMs } = this.#deps;
+    const arrivedAtMs =
+      this.#arriving.get(mapKeyOf(recordKey))?.lastMs ??
+      store.arrivedAtMs(partition, recordKey, digest64(record));
+    // Running time is rounded down, so the record may have arrived up to a millisecond later.
+    if (arrivedAtMs !== undefined) return Math.max(0, runningMs() - arrivedAtMs - 1);
+    this.#arrived(partition, recordKey.slice(), digest64(record));
+    return 0;
+  }
+
   /** What collection may do with the record. */
   stateOf(place: JudgedPlace, record: Uint8Array): TombstoneState {
     const death = deathOfEncoded(record);
@@ -227,7 +245,9 @@ export class TombstoneJudge {
     const name = mapKeyOf(recordKey);
     // Keeps the earlier time if two changes are on their way. With the later time, a comparison could begin before the first one
     // is on the disk.
-    if (!this.#arriving.has(name)) this.#arriving.set(name, { recordKey, atMs });
+    const arriving = this.#arriving.get(name);
+    if (arriving === undefined) this.#arriving.set(name, { recordKey, atMs, lastMs: atMs });
+    else arriving.lastMs = atMs;
     store.put({ partition, recordKey, arrivedAtMs: atMs, digest }).catch(onError);
   }
 

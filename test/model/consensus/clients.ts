@@ -193,7 +193,7 @@ function askLeader(
   lead(
     world,
     node,
-    (present, key) => serveRequest(present, key, request, () => 0),
+    (present, key) => serveRequest(present, key, request, { wallMicros: () => 0, ageMs: () => 0 }),
     (served) => {
       if (served?.kind === 'written') node.remembered.add(write);
       answer(served && resultOf(world, operation, served));

@@ -102,6 +102,7 @@ export class World {
       partitions: partitionCount,
       partitionOf: (recordKey) => partitionId((recordKey.at(-1) as number) % partitionCount),
       ownerClassOf: () => 0,
+      deletedBy: () => 0,
       placementFor: () => ({
         homes: homesOf,
         ownedPartitions: (node) => all.filter((partition) => homesOf(partition).includes(node)),

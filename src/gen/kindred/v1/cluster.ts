@@ -479,6 +479,25 @@ export interface ExportConfigurationRequest {
 export interface ExportConfigurationResponse {
   /** The sections `cluster`, `members` and `buckets` of a configuration file, as JSON, which is YAML, too. */
   configuration: string;
+  /** Every revision that the cluster issues now is greater than this one. Keep it with a backup, and pass it to AdvanceRevisions. */
+  revisionFloor?: number | undefined;
+}
+
+/** Asks the cluster to skip the revisions that another cluster has used. */
+export interface AdvanceRevisionsRequest {
+  /** The bucket that you are about to restore. It does not have to exist yet. Default: the bucket "default". */
+  bucket: string;
+  /**
+   * The greatest revision that you know of, such as ExportConfigurationResponse.revision_floor of the other cluster. The cluster adds a margin, and
+   * also applies a lower bound that grows with the current time. Default: 0, only that lower bound.
+   */
+  minRevision: number;
+}
+
+/** Reports where revisions continue. */
+export interface AdvanceRevisionsResponse {
+  /** Every later revision is greater than this one. */
+  revisionFloor: number;
 }
 
 function createBasePlanChangeRequest(): PlanChangeRequest {
@@ -3495,13 +3514,16 @@ export const ExportConfigurationRequest: MessageFns<ExportConfigurationRequest> 
 };
 
 function createBaseExportConfigurationResponse(): ExportConfigurationResponse {
-  return { configuration: "" };
+  return { configuration: "", revisionFloor: undefined };
 }
 
 export const ExportConfigurationResponse: MessageFns<ExportConfigurationResponse> = {
   encode(message: ExportConfigurationResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.configuration !== "") {
       writer.uint32(10).string(message.configuration);
+    }
+    if (message.revisionFloor !== undefined) {
+      writer.uint32(16).uint64(message.revisionFloor);
     }
     return writer;
   },
@@ -3527,6 +3549,14 @@ export const ExportConfigurationResponse: MessageFns<ExportConfigurationResponse
             message.configuration = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.revisionFloor = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3540,13 +3570,23 @@ export const ExportConfigurationResponse: MessageFns<ExportConfigurationResponse
   },
 
   fromJSON(object: any): ExportConfigurationResponse {
-    return { configuration: isSet(object.configuration) ? globalThis.String(object.configuration) : "" };
+    return {
+      configuration: isSet(object.configuration) ? globalThis.String(object.configuration) : "",
+      revisionFloor: isSet(object.revisionFloor)
+        ? globalThis.Number(object.revisionFloor)
+        : isSet(object.revision_floor)
+        ? globalThis.Number(object.revision_floor)
+        : undefined,
+    };
   },
 
   toJSON(message: ExportConfigurationResponse): unknown {
     const obj: any = {};
     if (message.configuration !== "") {
       obj.configuration = message.configuration;
+    }
+    if (message.revisionFloor !== undefined) {
+      obj.revisionFloor = Math.round(message.revisionFloor);
     }
     return obj;
   },
@@ -3557,6 +3597,169 @@ export const ExportConfigurationResponse: MessageFns<ExportConfigurationResponse
   fromPartial(object: DeepPartial<ExportConfigurationResponse>): ExportConfigurationResponse {
     const message = createBaseExportConfigurationResponse();
     message.configuration = object.configuration ?? "";
+    message.revisionFloor = object.revisionFloor ?? undefined;
+    return message;
+  },
+};
+
+function createBaseAdvanceRevisionsRequest(): AdvanceRevisionsRequest {
+  return { bucket: "", minRevision: 0 };
+}
+
+export const AdvanceRevisionsRequest: MessageFns<AdvanceRevisionsRequest> = {
+  encode(message: AdvanceRevisionsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.bucket !== "") {
+      writer.uint32(10).string(message.bucket);
+    }
+    if (message.minRevision !== 0) {
+      writer.uint32(16).uint64(message.minRevision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AdvanceRevisionsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAdvanceRevisionsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.bucket = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.minRevision = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): AdvanceRevisionsRequest {
+    return {
+      bucket: isSet(object.bucket) ? globalThis.String(object.bucket) : "",
+      minRevision: isSet(object.minRevision)
+        ? globalThis.Number(object.minRevision)
+        : isSet(object.min_revision)
+        ? globalThis.Number(object.min_revision)
+        : 0,
+    };
+  },
+
+  toJSON(message: AdvanceRevisionsRequest): unknown {
+    const obj: any = {};
+    if (message.bucket !== "") {
+      obj.bucket = message.bucket;
+    }
+    if (message.minRevision !== 0) {
+      obj.minRevision = Math.round(message.minRevision);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<AdvanceRevisionsRequest>): AdvanceRevisionsRequest {
+    return AdvanceRevisionsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AdvanceRevisionsRequest>): AdvanceRevisionsRequest {
+    const message = createBaseAdvanceRevisionsRequest();
+    message.bucket = object.bucket ?? "";
+    message.minRevision = object.minRevision ?? 0;
+    return message;
+  },
+};
+
+function createBaseAdvanceRevisionsResponse(): AdvanceRevisionsResponse {
+  return { revisionFloor: 0 };
+}
+
+export const AdvanceRevisionsResponse: MessageFns<AdvanceRevisionsResponse> = {
+  encode(message: AdvanceRevisionsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.revisionFloor !== 0) {
+      writer.uint32(8).uint64(message.revisionFloor);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AdvanceRevisionsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAdvanceRevisionsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.revisionFloor = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): AdvanceRevisionsResponse {
+    return {
+      revisionFloor: isSet(object.revisionFloor)
+        ? globalThis.Number(object.revisionFloor)
+        : isSet(object.revision_floor)
+        ? globalThis.Number(object.revision_floor)
+        : 0,
+    };
+  },
+
+  toJSON(message: AdvanceRevisionsResponse): unknown {
+    const obj: any = {};
+    if (message.revisionFloor !== 0) {
+      obj.revisionFloor = Math.round(message.revisionFloor);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<AdvanceRevisionsResponse>): AdvanceRevisionsResponse {
+    return AdvanceRevisionsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AdvanceRevisionsResponse>): AdvanceRevisionsResponse {
+    const message = createBaseAdvanceRevisionsResponse();
+    message.revisionFloor = object.revisionFloor ?? 0;
     return message;
   },
 };
@@ -3657,6 +3860,19 @@ export const ClusterServiceDefinition = {
       responseStream: false,
       options: {},
     },
+    /**
+     * Makes all later revisions and fencing tokens of linearizable keys greater than those of the cluster that a backup came from. Call it before
+     * you restore a linearizable bucket, even an empty one. It is safe to retry. All linearizable buckets elect new leaders, so writes that are in
+     * flight may end with an unknown outcome. Requires the operate permission for the bucket.
+     */
+    advanceRevisions: {
+      name: "AdvanceRevisions",
+      requestType: AdvanceRevisionsRequest as typeof AdvanceRevisionsRequest,
+      requestStream: false,
+      responseType: AdvanceRevisionsResponse as typeof AdvanceRevisionsResponse,
+      responseStream: false,
+      options: {},
+    },
   },
 } as const;
 
@@ -3709,6 +3925,15 @@ export interface ClusterServiceImplementation<CallContextExt = {}> {
     request: ExportConfigurationRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<ExportConfigurationResponse>>;
+  /**
+   * Makes all later revisions and fencing tokens of linearizable keys greater than those of the cluster that a backup came from. Call it before
+   * you restore a linearizable bucket, even an empty one. It is safe to retry. All linearizable buckets elect new leaders, so writes that are in
+   * flight may end with an unknown outcome. Requires the operate permission for the bucket.
+   */
+  advanceRevisions(
+    request: AdvanceRevisionsRequest,
+    context: CallContext & CallContextExt,
+  ): Promise<DeepPartial<AdvanceRevisionsResponse>>;
 }
 
 export interface ClusterServiceClient<CallOptionsExt = {}> {
@@ -3760,6 +3985,15 @@ export interface ClusterServiceClient<CallOptionsExt = {}> {
     request: DeepPartial<ExportConfigurationRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<ExportConfigurationResponse>;
+  /**
+   * Makes all later revisions and fencing tokens of linearizable keys greater than those of the cluster that a backup came from. Call it before
+   * you restore a linearizable bucket, even an empty one. It is safe to retry. All linearizable buckets elect new leaders, so writes that are in
+   * flight may end with an unknown outcome. Requires the operate permission for the bucket.
+   */
+  advanceRevisions(
+    request: DeepPartial<AdvanceRevisionsRequest>,
+    options?: CallOptions & CallOptionsExt,
+  ): Promise<AdvanceRevisionsResponse>;
 }
 
 function floatToJson(value: number | null | undefined): number | string | null | undefined {

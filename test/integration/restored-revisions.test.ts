@@ -1,0 +1,54 @@
+/** A restore into a new cluster never reuses the revisions or the fencing tokens of the lost one. */
+
+import { execFile } from 'node:child_process';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { expect, onTestFinished, test } from 'vitest';
+import { type LocalNode, startLocalNodes } from '../support/local-nodes.ts';
+
+const main = join(import.meta.dirname, '../../src/main.ts');
+const balance = { bucket: 'accounts', key: Buffer.from('balance') };
+const lock = { bucket: 'locks', key: Buffer.from('leader') };
+const value = { data: Buffer.from('100') };
+
+async function newCluster() {
+  const cluster = await startLocalNodes(1, {});
+  onTestFinished(() => cluster.stop());
+  const { clients, address } = cluster.nodes[0] as LocalNode;
+  return {
+    ...clients,
+    kindred: (...args: string[]) => promisify(execFile)(process.execPath, [main, ...args, '-e', address]),
+    put: async (key: typeof lock) => (await clients.keyValue.put({ key, value })).revision as number,
+  };
+}
+
+test('revisions and tokens keep increasing through two restores, even those issued after the backup', async () => {
+  const directory = await mkdtemp(join(tmpdir(), 'kindred-restore-'));
+  onTestFinished(() => rm(directory, { recursive: true }));
+  let lost = await newCluster();
+  for (const { bucket: name } of [balance, lock])
+    await lost.cluster.createBucket({ name, settings: { conflict_policy: 'linearizable' } });
+  await lost.put(balance);
+
+  // The first restore has only the clock to go by for the empty bucket. The second one follows too soon for the clock.
+  for (const bucket of [[], ['--bucket', 'locks']]) {
+    const backup = join(directory, `backup-${bucket.length}`);
+    await lost.kindred('backup', backup);
+    const keys = bucket.length === 0 ? [balance, lock] : [lock];
+    const revisions = await Promise.all(keys.map(lost.put));
+
+    const restored = await newCluster();
+    await restored.kindred('restore', backup, ...bucket);
+    for (const [index, key] of keys.entries()) {
+      const revision = revisions[index] as number;
+      const condition = { test: { $case: 'revision', value: revision } } as const;
+      expect(await restored.keyValue.put({ key, value, condition })).toMatchObject({ applied: false });
+      expect(await restored.put(key)).toBeGreaterThan(revision);
+    }
+    const { context } = await restored.keyValue.get({ key: lock });
+    await restored.keyValue.delete({ key: lock, causality: { $case: 'context', value: context } });
+    lost = restored;
+  }
+});
