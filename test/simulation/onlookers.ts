@@ -1,8 +1,10 @@
-/** Clients that work on whole buckets while others write: watchers, scanners, exporters, and those that delete ranges. */
+/** Clients that work on whole buckets while others write: watchers, scanners, exporters, range deleters, lock holders and a restorer. */
 
 import type { RunHistory, Violation } from '../checkers/history.ts';
 import { Exporters } from './exporters.ts';
+import { LockHolders } from './lock-holders.ts';
 import { RangeDeleters } from './range-deleters.ts';
+import { Restorer } from './restorer.ts';
 import { Scanners } from './scanners.ts';
 import { Watchers, type WatchersDependencies } from './watchers.ts';
 
@@ -11,12 +13,16 @@ export class Onlookers {
   readonly #scanners: Scanners;
   readonly #exporters: Exporters;
   readonly #rangeDeleters: RangeDeleters;
+  readonly #lockHolders: LockHolders;
+  readonly #restorer: Restorer;
 
   constructor(dependencies: WatchersDependencies) {
     this.#watchers = new Watchers(dependencies);
     this.#scanners = new Scanners(dependencies);
     this.#exporters = new Exporters(dependencies);
     this.#rangeDeleters = new RangeDeleters(dependencies);
+    this.#lockHolders = new LockHolders(dependencies);
+    this.#restorer = new Restorer(dependencies);
   }
 
   start(): void {
@@ -24,6 +30,8 @@ export class Onlookers {
     this.#scanners.start();
     this.#exporters.start();
     this.#rangeDeleters.start();
+    this.#lockHolders.start();
+    this.#restorer.start();
   }
 
   /** Resolves when none of them has a call under way. */
@@ -32,6 +40,8 @@ export class Onlookers {
     await this.#scanners.stop();
     await this.#exporters.stop();
     await this.#rangeDeleters.stop();
+    await this.#lockHolders.stop();
+    await this.#restorer.stop();
   }
 
   /** All replicas are equal by now, so what each comes to know must be what they hold. */
@@ -41,6 +51,8 @@ export class Onlookers {
       ...(await this.#scanners.end(history)),
       ...(await this.#exporters.end()),
       ...(await this.#rangeDeleters.end()),
+      ...this.#lockHolders.end(),
+      ...this.#restorer.end(),
     ];
   }
 }

@@ -194,8 +194,9 @@ class Simulation {
     ];
     const values = checkValues(this.#recorder, cluster, this.#time.nowMs);
     this.#violations.push(...observed, ...checkRun(this.#history), ...values);
-    // By the clocks of two nodes, which the later leader has set before the other.
-    const clockErrorMs = 2 * Math.max(this.#clockErrorMs ?? 0, this.#cluster.clockErrorMsMax);
+    // Earlier releases expire values by the wall clocks of two leaders. This one only ignores small steps when it keeps an expiry.
+    const wallErrorMs = 2 * Math.max(this.#clockErrorMs ?? 0, this.#cluster.clockErrorMsMax);
+    const clockErrorMs = this.#plan.profile === 'upgrade' ? wallErrorMs + 250 : 250;
     this.#violations.push(...linearizableKeys(this.#recorder.keyAttempts, clockErrorMs));
     for (const violation of this.#violations) {
       this.#world.trace?.add({

@@ -15,6 +15,9 @@ export const workloadBuckets: readonly (Partial<RawBucket> & Pick<RawBucket, 'na
 /** For clients of the profile `linearizer`. Other clusters have no such bucket, because it takes a storage format of its own. */
 export const linearizableBucket = { name: 'agreed', conflict_policy: 'linearizable' };
 
+/** The linearizable bucket that the operator of the profile `restores` creates, deletes and restores. */
+export const restoredBucket = 'ledger';
+
 /** What becomes of versions that raced, in one of these buckets. */
 export function conflictPolicyOf(bucket: string): 'siblings' | 'last-write-wins' {
   return bucket === 'lww' ? 'last-write-wins' : 'siblings';

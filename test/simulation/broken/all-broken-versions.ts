@@ -4,6 +4,7 @@ import { brokenAddresses } from './broken-addresses.ts';
 import { brokenCausality } from './broken-causality.ts';
 import { brokenCoordination } from './broken-coordination.ts';
 import { brokenDataTypes } from './broken-data-types.ts';
+import { brokenHistory } from './broken-history.ts';
 import { brokenLinearizable } from './broken-linearizable.ts';
 import { brokenReconfiguration } from './broken-reconfiguration.ts';
 import { brokenRepair } from './broken-repair.ts';
@@ -21,6 +22,7 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenAddresses,
   ...brokenDataTypes,
   ...brokenLinearizable,
+  ...brokenHistory,
   ...brokenScans,
   ...brokenWatches,
 ];

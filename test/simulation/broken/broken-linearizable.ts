@@ -102,9 +102,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/linearizable/key-coordinator.ts',
-        was: 'if (read === undefined || isExpired(read.state, this.#deps.env.clock.wallMicros())) return undefined;',
-        becomes:
-          'if (read === undefined) return undefined;\n    if (isExpired(read.state, this.#deps.env.clock.wallMicros())) read.state = { ...read.state, value: undefined };',
+        was: 'this.#mayHaveExpired(key, read.state)) return undefined;',
+        becomes: 'this.#mayHaveExpired(key, read.state)) read.state = { ...read.state, value: undefined };',
       },
     ],
   },

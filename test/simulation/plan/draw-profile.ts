@@ -27,6 +27,8 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   scans: 0,
   exports: 0,
   'range-deletes': 0,
+  locks: 0,
+  restores: 0,
   everything: 0,
   grow: 0,
   shrink: 0,

@@ -2,7 +2,7 @@
 
 import type { SeededRandom } from '../../support/seeded-random.ts';
 import { linearizableBucket } from '../../workload/workload-buckets.ts';
-import type { ClientPlan, SeedPlan } from './seed-plan.ts';
+import type { ClientPlan, FaultPlan, SeedPlan } from './seed-plan.ts';
 import { withScanners, withWatchers } from './whole-bucket-clients.ts';
 
 /** Keys of one client in a seed with all features. */
@@ -12,6 +12,24 @@ const keysMax = 20;
 export function withLinearizers(random: SeededRandom, plan: SeedPlan): SeedPlan {
   const linearizers = drawLinearizers(random, plan);
   return { ...plan, profile: 'linearizable', clients: [...linearizers, ...plan.clients.slice(0, 2)] };
+}
+
+/** Clients that compete for a lock while the wall clocks step back and forth. */
+export function withLockHolders(random: SeededRandom, plan: SeedPlan): SeedPlan {
+  const firstId = Math.max(0, ...plan.faults.map(({ id }) => id)) + 1;
+  const steps = Array.from(
+    { length: random.between(6, 14) },
+    (_, index): FaultPlan => ({
+      id: firstId + index,
+      atMs: random.between(500, 12_000),
+      kind: 'clock-jump',
+      node: random.pick(plan.nodes),
+      byMs: random.pick([-1, 1]) * random.pick([700, 5_000, 120_000]),
+    }),
+  );
+  const faults = [...plan.faults, ...steps].sort((a, b) => a.atMs - b.atMs);
+  const clients = drawLinearizers(random, plan).slice(0, 2);
+  return { ...plan, profile: 'locks', clients, faults, lockHolders: random.between(2, 4) };
 }
 
 function drawLinearizers(random: SeededRandom, plan: SeedPlan): readonly ClientPlan[] {

@@ -41,6 +41,8 @@ test('every profile has its share of the seeds, and the mixture of a seed does n
             'scans',
             'exports',
             'range-deletes',
+            'locks',
+            'restores',
             'everything',
           ].includes(profile),
       )

@@ -9,7 +9,7 @@ import { withMoves } from './address-moves.ts';
 import { drawFaults, type FaultField } from './draw-faults.ts';
 import { drawProfile, drawRepair, drawTrial, isLong, withClosedEpochs } from './draw-profile.ts';
 import { drawReconfiguration, isReconfiguration, reconfigurationProfiles } from './draw-reconfiguration.ts';
-import { withAllClients, withLinearizers, withUpdaters } from './feature-clients.ts';
+import { withAllClients, withLinearizers, withLockHolders, withUpdaters } from './feature-clients.ts';
 import { storyOf, withStory } from './linearizable-stories.ts';
 import { drawProfileFaults } from './profile-faults.ts';
 import type {
@@ -41,6 +41,8 @@ const scanningStream = 0x1_0000_0000 * 0x7363;
 const sharingStream = 0x1_0000_0000 * 0x7368;
 const exportingStream = 0x1_0000_0000 * 0x6578;
 const deletingStream = 0x1_0000_0000 * 0x6465;
+const lockingStream = 0x1_0000_0000 * 0x6c6f;
+const restoringStream = 0x1_0000_0000 * 0x7273;
 const everythingStream = 0x1_0000_0000 * 0x616c;
 /** Earlier ones keep the plans with which they found planted bugs. */
 const firstSeedWithUpdates = 1_000;
@@ -169,6 +171,15 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
     const random = new SeededRandom(seed + deletingStream);
     return withRangeDeleters(random, planOf(seed, random.pick(['crash', 'partition', 'slow-peers'])));
   }
+  if (about === 'locks') {
+    const random = new SeededRandom(seed + lockingStream);
+    return withLockHolders(random, planOf(seed, random.percent(40) ? 'quiet' : random.pick(stories)));
+  }
+  if (about === 'restores') {
+    const random = new SeededRandom(seed + restoringStream);
+    const plan = withLinearizers(random, planOf(seed, random.pick(storiesOfExports)));
+    return { ...plan, profile: 'restores', partitions: 16, restores: true };
+  }
   // A stream of its own, so that the mixture of a seed is the same whatever else there is.
   const choice = new SeededRandom(seed + profileStream);
   const drawn = drawProfile(choice, new SeededRandom(seed + changingStream));
@@ -253,6 +264,8 @@ function drawFaultsOf(random: SeededRandom, profile: PlanProfile, field: FaultFi
     case 'scans':
     case 'exports':
     case 'range-deletes':
+    case 'locks':
+    case 'restores':
     case 'everything':
       return drawFaults(random, field);
     default:

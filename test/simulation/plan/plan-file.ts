@@ -87,6 +87,8 @@ const planProfile = z.enum([
   'scans',
   'exports',
   'range-deletes',
+  'locks',
+  'restores',
   'everything',
   'grow',
   'shrink',
@@ -161,6 +163,8 @@ const plan = z.strictObject({
   lateWatchersMs: z.array(count).max(9).optional(),
   scanners: z.number().int().min(1).max(9).optional(),
   exporters: z.number().int().min(1).max(9).optional(),
+  lockHolders: z.number().int().min(1).max(9).optional(),
+  restores: z.boolean().optional(),
   rangeDeleters: z.number().int().min(1).max(9).optional(),
   reconfiguration: z
     .strictObject({

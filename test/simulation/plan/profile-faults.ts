@@ -23,6 +23,8 @@ type Drawn = Exclude<
   | 'scans'
   | 'exports'
   | 'range-deletes'
+  | 'locks'
+  | 'restores'
   | 'everything'
   | ReconfigurationProfile
   | 'addresses'

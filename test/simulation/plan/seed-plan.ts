@@ -33,6 +33,10 @@ export interface SeedPlan {
   readonly exporters?: number | undefined;
   /** How many clients delete ranges and write to them; absent: none. */
   readonly rangeDeleters?: number | undefined;
+  /** How many clients compete for a lock; absent: none. */
+  readonly lockHolders?: number | undefined;
+  /** Whether an operator restores backups of a linearizable bucket. */
+  readonly restores?: boolean | undefined;
   /** How the members change; absent: not at all. */
   readonly reconfiguration?: ReconfigurationPlan | undefined;
 }
@@ -100,6 +104,8 @@ export type PlanProfile =
   | 'scans'
   | 'exports'
   | 'range-deletes'
+  | 'locks'
+  | 'restores'
   | 'everything'
   | 'grow'
   | 'shrink'

@@ -69,7 +69,7 @@ test.each([
   ['--seed 1 --keep A --bug x', '--keep: a name like late-write-taken-for-lost; found A'],
   [
     '--profile nothing',
-    '--profile: one of mixed, deletes, crash, pause, partition, wiped-disk, restored-disk, skew, slow-peers, long-absence, quiet, upgrade, updates, linearizable, watches, scans, exports, range-deletes, everything, grow, shrink, replace, churn, copies, addresses; found nothing',
+    '--profile: one of mixed, deletes, crash, pause, partition, wiped-disk, restored-disk, skew, slow-peers, long-absence, quiet, upgrade, updates, linearizable, watches, scans, exports, range-deletes, locks, restores, everything, grow, shrink, replace, churn, copies, addresses; found nothing',
   ],
   ['--plan x.json --profile crash', '--profile is about seeds, and a plan is drawn already: leave it out'],
   [

@@ -12,6 +12,8 @@ import {
   ApplyChangeResponse,
   CreateBucketRequest,
   CreateBucketResponse,
+  DeleteBucketRequest,
+  DeleteBucketResponse,
   GetClusterStatusRequest,
   GetClusterStatusResponse,
   PlanChangeRequest,
@@ -266,6 +268,14 @@ export class ClientConnection implements ClientTransport {
   ): Promise<CallResult<CreateBucketResponse>> {
     const path = `${clusterService}CreateBucket`;
     return this.#unary(path, CreateBucketRequest, request, CreateBucketResponse, options);
+  }
+
+  deleteBucket(
+    request: DeleteBucketRequest,
+    options: CallOptions,
+  ): Promise<CallResult<DeleteBucketResponse>> {
+    const path = `${clusterService}DeleteBucket`;
+    return this.#unary(path, DeleteBucketRequest, request, DeleteBucketResponse, options);
   }
 
   updateBucket(

@@ -20,7 +20,7 @@ import { openValue } from '../../../src/storage/value-envelope.ts';
 import { coversParts, partsOf } from '../../checkers/clock-floor.ts';
 import type { MemoryLoss, ReplicaState, Violation } from '../../checkers/history.ts';
 import { textOfKey } from '../../workload/key-text.ts';
-import { linearizableBucket } from '../../workload/workload-buckets.ts';
+import { linearizableBucket, restoredBucket } from '../../workload/workload-buckets.ts';
 import { allOf, deadSinceMicros, openedRecord, replicaState } from './disk-observer.ts';
 import { type DiskCopy, keyPrefix, type SimulatedDisk } from './simulated-disk.ts';
 
@@ -118,7 +118,7 @@ export class CollectionObserver {
     const split = splitRecordKey(engineKey.subarray(recordHeaderLength));
     const path = { bucket: split.bucket, key: textOfKey(split) };
     // Their leader collects them by other rules, and their clients notice what goes too early.
-    if (split.bucket === linearizableBucket.name) return;
+    if (split.bucket === linearizableBucket.name || split.bucket === restoredBucket) return;
     if (!this.#deps.homesOf(path.bucket, path.key).includes(node)) {
       this.#dropped(node, engineKey, { ...path, ...removed });
       return;

@@ -1,0 +1,82 @@
+/** Clients that compete for one lock. A holder renews it a few times, and then releases or abandons it. */
+
+import { DeleteRequest, PutRequest, TouchRequest } from '../../src/gen/kindred/v1/kv.ts';
+import type { Violation } from '../checkers/history.ts';
+import { type LockHistory, type LockTenure, oneLockHolder } from '../checkers/one-lock-holder.ts';
+import { linearizableBucket } from '../workload/workload-buckets.ts';
+import type { WatchersDependencies } from './watchers.ts';
+
+const ttlMs = 2_000;
+/** Clients give up their lock this much earlier, because monotonic clocks drift. */
+const driftMs = 5;
+const options = { timeoutMs: 600 };
+const lateMsMax = 1_000;
+const stoppedWithinMs = 20_000;
+const key = { bucket: linearizableBucket.name, key: Buffer.from('lock') };
+const expiry = { $case: 'ttl', value: { seconds: ttlMs / 1_000, nanos: 0 } } as const;
+
+export class LockHolders {
+  readonly #deps: WatchersDependencies;
+  readonly #history: LockHistory = { bucket: key.bucket, key: 'lock', tenures: [], rejections: [] };
+  #running = 0;
+  #isStopped = false;
+
+  constructor(dependencies: WatchersDependencies) {
+    this.#deps = dependencies;
+  }
+
+  start(): void {
+    for (let number = 1; number <= (this.#deps.plan.lockHolders ?? 0); number++) void this.#run(`h${number}`);
+  }
+
+  async stop(): Promise<void> {
+    const { time } = this.#deps;
+    this.#isStopped = true;
+    if (this.#running > 0)
+      await time.until(() => this.#running === 0, time.nowMs + stoppedWithinMs, 'all lock holders stop');
+  }
+
+  end(): readonly Violation[] {
+    const onlyClocksFail = this.#deps.plan.faults.every(({ kind }) => kind.startsWith('clock-'));
+    return oneLockHolder(this.#history, onlyClocksFail ? lateMsMax : Number.POSITIVE_INFINITY);
+  }
+
+  async #run(client: string): Promise<void> {
+    const { cluster, owner, env, time, randomFor } = this.#deps;
+    const random = randomFor(`lock holder ${client}`);
+    const nodes = cluster.connections(client, owner);
+    const pause = (maxMs: number): Promise<void> =>
+      new Promise((resolve) => env.timers.after(random.between(50, maxMs), resolve));
+    const condition = { test: { $case: 'absent', value: true } } as const;
+    const acquire = PutRequest.fromPartial({ key, value: { data: Buffer.from(client) }, condition, expiry });
+    this.#running++;
+    while (!this.#isStopped) {
+      await pause(400);
+      const sentMs = time.nowMs;
+      const put = await random.pick(nodes).put(acquire, options);
+      if (put.kind === 'failed') continue;
+      const { applied, revision: token = 0, context } = put.answer;
+      if (applied !== true) {
+        this.#history.rejections.push({ token, atMs: sentMs });
+        continue;
+      }
+      const untilMs = sentMs + ttlMs - driftMs;
+      const tenure: LockTenure = { client, token, fromMs: time.nowMs, untilMs, freeByMs: time.nowMs + ttlMs };
+      this.#history.tenures.push(tenure);
+      for (let renewals = random.below(4); renewals > 0; renewals--) {
+        await pause(ttlMs / 3);
+        const renewedMs = time.nowMs;
+        const touch = await random
+          .pick(nodes)
+          .touch(TouchRequest.fromPartial({ key, expiry, context }), options);
+        tenure.freeByMs = time.nowMs + ttlMs;
+        if (touch.kind === 'answered' && touch.answer.applied) tenure.untilMs = renewedMs + ttlMs - driftMs;
+      }
+      if (random.percent(60)) continue;
+      tenure.untilMs = Math.min(tenure.untilMs, time.nowMs);
+      const release = DeleteRequest.fromPartial({ key, causality: { $case: 'context', value: context } });
+      await random.pick(nodes).delete(release, options);
+    }
+    this.#running--;
+  }
+}
