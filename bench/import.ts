@@ -1,5 +1,5 @@
 /**
- * `node bench/import.ts [ROWS]`: imports a generated CSV file (1,000,000 rows by default) into a new `kindred dev` cluster with
+ * `node bench/import.ts [ROWS] [OPTIONS OF DEV]`: imports a generated CSV file (1,000,000 rows by default) into a new `kindred dev` cluster with
  * default settings. It reports the rate, the CPU time per row, and the command's peak memory beside that for a tenth of the rows.
  * It needs Linux for the nodes' CPU time.
  */
@@ -15,7 +15,7 @@ import { freePortBase } from '../tools/free-ports.ts';
 import { columnTable } from './table.ts';
 
 const rows = Number(process.argv[2] ?? 1_000_000);
-const main = join(import.meta.dirname, '..', 'src', 'main.ts');
+const main = join(import.meta.dirname, '..', 'bin', 'kindred.js');
 const directory = mkdtempSync(join(tmpdir(), 'kindred-bench-import-'));
 /** Makes the command print its own resource usage when it exits. */
 const reportUsage = `data:text/javascript,process.on('exit',()=>console.error(JSON.stringify(process.resourceUsage())))`;
@@ -53,7 +53,9 @@ async function measure(count: number): Promise<string[]> {
     '--log-level',
     'warn',
   ];
-  const dev = spawn(process.execPath, [main, 'dev', ...options], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const dev = spawn(process.execPath, [main, 'dev', ...options, ...process.argv.slice(3)], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
   const ended = once(dev, 'exit');
   const kindred = (...words: string[]): Promise<{ stdout: string; stderr: string }> =>
     promisify(execFile)(process.execPath, [

@@ -56,7 +56,7 @@ test('a dry run writes nothing, and a row that the node rejects is reported with
   const { code, err } = await run('import --ttl 1h', input);
   expect([code, err]).toEqual([1, expect.stringContaining('standard input, line 3: ')]);
   expect(await exported('--prefix fine --format jsonl')).toEqual([
-    expect.stringContaining('"value":"1","expires":'),
+    expect.stringContaining('"value":"1","expireTime":'),
   ]);
   expect((await run('export --prefix visits --format jsonl')).err).toContain(
     '1 key was written as a JSON snapshot',
@@ -87,7 +87,7 @@ test('a plain export can be imported again, and names what it leaves out', async
 
   const csv = await run('export copy --format csv');
   expect([csv.code, csv.err]).toEqual([1, expect.stringContaining('left out 0xff (binary)')]);
-  const withoutGroup = (await exported('copy --format jsonl')).filter((line) => !line.includes('"group"'));
+  const withoutGroup = (await exported('copy --format jsonl')).filter((line) => !line.includes('"keyGroup"'));
   await run('import -b table', csv.out);
   expect(await exported('table --format jsonl')).toEqual(
     withoutGroup.filter((line) => !line.includes('Base64')),

@@ -79,7 +79,7 @@ test('Ctrl-C ends an export with the command that goes on', async () => {
   const { code, err } = await running;
   expect([code, err]).toEqual([
     1,
-    expect.stringContaining('broken off after 2 records. To go on: kindred export'),
+    expect.stringContaining('interrupted after 2 records. To resume: kindred export'),
   ]);
   const [, resume = ''] = /--resume (\S+)/.exec(err) ?? [];
   // Half a line, as a full disk leaves it.
@@ -117,5 +117,5 @@ test('Ctrl-C ends an import with the command that goes on', async () => {
   process.emit('SIGINT');
   const { code, err } = await running;
   expect(code).toBe(1);
-  expect(err).toContain(`broken off after 0 records. To go on: kindred import ${file} --bucket old\n`);
+  expect(err).toContain(`interrupted after 0 records. To resume: kindred import ${file} --bucket old\n`);
 });

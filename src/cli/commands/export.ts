@@ -262,7 +262,7 @@ async function tellResume(state: ExportState, flags: ExportFlags, terminal: Term
   const to = flags.output === undefined ? [] : ['--output', flags.output];
   const command = clusterCommand(flags, ...words, ...plainArguments(flags), ...to, '--resume', text);
   const appended = flags.output === undefined ? ' >> FILE' : '';
-  terminal.err(`broken off after ${recordsText(state.records)}. To go on: ${command}${appended}\n`);
+  terminal.err(`interrupted after ${recordsText(state.records)}. To resume: ${command}${appended}\n`);
 }
 
 function stateOf(text: string, bucket: string, flags: ExportFlags): ExportState {

@@ -3,6 +3,7 @@
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import { connectivityState } from '@grpc/grpc-js';
 import { type Channel, ClientError, createChannel, createClient, Metadata, Status } from 'nice-grpc';
+import { encodeMessage } from '../../client-port/encode-message.ts';
 import { codeText } from '../../client-port/status-code.ts';
 import {
   ExportRequest,
@@ -12,6 +13,7 @@ import {
 } from '../../gen/kindred/v1/export.ts';
 import {
   KeyValueServiceDefinition,
+  OperationResult,
   type PipelineRequest,
   type PipelineResponse,
 } from '../../gen/kindred/v1/kv.ts';
@@ -30,6 +32,9 @@ export interface ExportedPart extends Omit<ExportResponse, 'records'> {
 const recordsTag = 10;
 const pieceTag = 18;
 const continuesTag = 24;
+const resultsTag = 10;
+const idTag = 8;
+const putTag = 34;
 const wireType = 7;
 /** HTTP/2's own 64 KiB would let an answer from far away bring no more in a round trip. */
 const windowBytes = 4 * 1024 * 1024;
@@ -70,10 +75,10 @@ const pipelineDefinition = {
     path: `/${KeyValueServiceDefinition.fullName}/${pipeline.name}`,
     requestStream: true,
     responseStream: true,
-    requestSerialize: (request: PipelineRequest) => pipeline.requestType.encode(request).finish(),
+    requestSerialize: (request: PipelineRequest) => encodeMessage(pipeline.requestType, request),
     requestDeserialize: (bytes: Uint8Array) => pipeline.requestType.decode(bytes),
     responseSerialize: notSent,
-    responseDeserialize: (bytes: Uint8Array) => pipeline.responseType.decode(bytes),
+    responseDeserialize: resultsOf,
     options: {},
   },
 } as const;
@@ -249,6 +254,31 @@ function partOf(bytes: Uint8Array): ExportedPart {
     }
   }
   return { ...ExportResponse.decode(Buffer.concat(others)), records };
+}
+
+/** Decodes a PipelineResponse, but skips the response to a successful put, which an import doesn't need. */
+function resultsOf(bytes: Uint8Array): PipelineResponse {
+  const reader = new BinaryReader(bytes);
+  const results: OperationResult[] = [];
+  while (reader.pos < reader.len) {
+    const tag = reader.uint32();
+    if (tag !== resultsTag) {
+      reader.skip(tag & wireType);
+      continue;
+    }
+    const length = reader.uint32();
+    const start = reader.pos;
+    // The ID comes first unless it is 0, and a status would precede the put.
+    const id = length > 0 && reader.uint32() === idTag ? reader.uint32() : undefined;
+    const isPut = id !== undefined && bytes[reader.pos] === putTag;
+    reader.pos = start + length;
+    results.push(
+      isPut
+        ? { id, status: undefined, result: undefined }
+        : OperationResult.decode(bytes.subarray(start, reader.pos)),
+    );
+  }
+  return { results };
 }
 
 function notSent(): never {

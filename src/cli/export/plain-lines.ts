@@ -45,7 +45,7 @@ export function plainLine({ key, result }: ScanRow, options: PlainOptions): Plai
   const attributes = {
     contentType: value === undefined ? 'application/json' : value.contentType || undefined,
     metadata: Object.keys(value?.metadata ?? {}).length > 0 ? value?.metadata : undefined,
-    expires: expireTime && timestampText(expireTime),
+    expireTime: expireTime && timestampText(expireTime),
   };
   const loss = merged === undefined ? undefined : 'crdt';
   if (options.format === 'jsonl') {
@@ -53,7 +53,11 @@ export function plainLine({ key, result }: ScanRow, options: PlainOptions): Plai
       const text = options.base64 ? undefined : decodeText(bytes);
       return text === undefined ? { [`${field}Base64`]: formatBytes(bytes, 'base64') } : { [field]: text };
     };
-    const row = { ...member('key', name), ...(hasGroup && member('group', group)), ...member('value', data) };
+    const row = {
+      ...member('key', name),
+      ...(hasGroup && member('keyGroup', group)),
+      ...member('value', data),
+    };
     return { kind: 'line', text: JSON.stringify({ ...row, ...attributes }), loss };
   }
   if (hasGroup) return omitted('group');

@@ -6,9 +6,12 @@
  */
 
 import { randomBytes } from 'node:crypto';
+import { groupedRecordKeyOf, recordKeyOf } from '../../core/layout/record-key.ts';
+import { type Hash64, tokenOf } from '../../core/layout/token.ts';
+import { RenewedMap } from '../../core/renewed-map.ts';
 import type { Operation, OperationResult, PipelineRequest, PutRequest } from '../../gen/kindred/v1/kv.ts';
 import {
-  type BlindWrite,
+  BlindWrite,
   ConsistencyLevel,
   type Key,
   ReadOptions,
@@ -20,6 +23,7 @@ import { ExportNode } from '../export/export-stream.ts';
 import { isPassing, Patience } from '../export/patience.ts';
 import { CallFailure, itemFailure } from '../failure.ts';
 import type { Entry } from './row-mapping.ts';
+import { WriteQueue } from './write-queue.ts';
 
 export interface WriteTarget {
   readonly bucket: string;
@@ -33,6 +37,8 @@ export interface WriteTarget {
   readonly hasRequestIds: boolean;
   /** A cluster map version that includes the bucket. */
   readonly mapNumber: number;
+  /** The function that places keys on the ring. */
+  readonly hash: Hash64;
 }
 
 /** `kept`: the key already had a value, which wasn't replaced. A CallFailure concerns only this entry. */
@@ -41,6 +47,8 @@ export type WriteOutcome = 'written' | 'kept' | CallFailure;
 interface Write {
   readonly entry: Entry;
   readonly name: string;
+  /** The upper half of the key's token. */
+  readonly position: number;
   readonly onEnd: (outcome: WriteOutcome) => void;
   /** The next entry with the same key. */
   next: Write | undefined;
@@ -53,10 +61,13 @@ interface Write {
 }
 
 /** Twice what a node processes at once, so that it never waits for the next message. */
-const openMax = 2048;
+const sentMax = 2048;
+/** Unfinished writes, sent or not. This is also the size of the blocks that are sorted. */
+const openMax = 32 * 1024;
 const openBytesMax = 16 * 1024 * 1024;
 const messageOperationsMax = 512;
 const messageBytes = 1024 * 1024;
+const noMetadata = {};
 const noBytes = new Uint8Array(0);
 const readAll = ReadOptions.create({
   strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL },
@@ -89,13 +100,14 @@ export class BulkWriter {
   readonly #change = new Change();
   readonly #running: Promise<void>;
   /** The last unfinished write of each key. */
-  readonly #lastOfKey = new Map<string, Write>();
-  readonly #ready: Write[] = [];
+  readonly #lastOfKey = new RenewedMap<string, Write>();
+  readonly #ready = new WriteQueue<Write>();
   #open = 0;
   #openBytes = 0;
   #inDoubt = 0;
   #nextId = 0;
   #failure: unknown;
+  #isSending = true;
 
   constructor(client: ClusterClient, target: WriteTarget) {
     this.#client = client;
@@ -122,9 +134,14 @@ export class BulkWriter {
 
   /** `name` identifies the key. The write is sent after the next call of `flush`. */
   add(entry: Entry, name: string, onEnd: (outcome: WriteOutcome) => void): void {
+    const { bucket, blind, hash } = this.#target;
+    const { group, key } = entry;
+    const recordKey = group === undefined ? recordKeyOf(bucket, key) : groupedRecordKeyOf(bucket, group, key);
     const write: Write = {
       entry,
       name,
+      // Resuming rewrites the rows of an unfinished block, which would add siblings twice. So these stay in file order.
+      position: blind === BlindWrite.BLIND_WRITE_ADD_SIBLING ? 0 : tokenOf(hash, recordKey).high,
       onEnd,
       next: undefined,
       requestId: this.#target.hasRequestIds ? newRequestId() : undefined,
@@ -133,9 +150,9 @@ export class BulkWriter {
       isReading: false,
     };
     if (this.#open++ === 0) this.#patience.renew();
-    this.#openBytes += entry.data.length;
+    this.#openBytes += key.length + entry.data.length;
     const before = this.#lastOfKey.get(name);
-    if (before === undefined) this.#ready.push(write);
+    if (before === undefined) this.#ready.add(write);
     else before.next = write;
     this.#lastOfKey.set(name, write);
   }
@@ -157,6 +174,11 @@ export class BulkWriter {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
+  /** Sends nothing more, and stops when the writes in flight have ended. */
+  stopSending(): void {
+    this.#isSending = false;
+  }
+
   /** Abandons the unfinished writes. */
   stop(): void {
     this.#stop.abort();
@@ -176,7 +198,7 @@ export class BulkWriter {
   /** Uses one stream until it ends. Returns a failure after which another stream may succeed. */
   async #stream(endpoint: string): Promise<CallFailure | undefined> {
     const node = new ExportNode(this.#client, endpoint);
-    const sent = new Map<number, Write>();
+    const sent = new RenewedMap<number, Write>();
     const retries: Write[] = [];
     const ended = new AbortController();
     const signal = AbortSignal.any([this.stopped, ended.signal]);
@@ -194,7 +216,8 @@ export class BulkWriter {
         if (failure !== undefined && (!this.#isTransient(failure) || failure.reason === 'STORAGE_FAILED'))
           throw failure;
         if (failure !== undefined) await this.#patience.pause(failure);
-        this.#ready.push(...retries.splice(0));
+        for (const write of retries.splice(0)) this.#ready.addFirst(write);
+        if (!this.#isSending && sent.size === 0) this.stop();
         this.#change.announce();
       }
       return undefined;
@@ -206,24 +229,29 @@ export class BulkWriter {
       ended.abort();
       node.close();
       for (const write of sent.values()) if (!write.isReading) this.#doubt(write);
-      this.#ready.push(...sent.values(), ...retries);
+      for (const write of [...sent.values(), ...retries]) this.#ready.addFirst(write);
       this.#change.announce();
     }
   }
 
-  async *#messages(sent: Map<number, Write>, signal: AbortSignal): AsyncGenerator<PipelineRequest, void> {
+  async *#messages(
+    sent: RenewedMap<number, Write>,
+    signal: AbortSignal,
+  ): AsyncGenerator<PipelineRequest, void> {
     while (!signal.aborted) {
       const operations: Operation[] = [];
       let bytes = 0;
-      for (const write of this.#ready) {
-        if (operations.length === messageOperationsMax || bytes >= messageBytes) break;
-        const id = this.#nextId++;
+      const hasRoom = this.#isSending && sent.size <= sentMax - messageOperationsMax;
+      while (hasRoom && operations.length < messageOperationsMax && bytes < messageBytes) {
+        const write = this.#ready.take();
+        if (write === undefined) break;
+        // `ExportNode.pipeline` reads IDs as 32-bit numbers.
+        const id = this.#nextId++ % 2 ** 31;
         sent.set(id, write);
         operations.push({ id, op: this.#operationOf(write), timeout: undefined });
         const { key, data, metadata } = write.entry;
         bytes += key.length + data.length + (metadata === undefined ? 0 : JSON.stringify(metadata).length);
       }
-      this.#ready.splice(0, operations.length);
       if (operations.length > 0) yield { operations };
       else await this.#change.wait();
     }
@@ -231,7 +259,7 @@ export class BulkWriter {
 
   #operationOf({ entry, requestId, isInDoubt, context, isReading }: Write): Operation['op'] {
     const { bucket, blind, ttlMs } = this.#target;
-    const { group, data, contentType, metadata = {}, expiresMs } = entry;
+    const { group, data, contentType, metadata = noMetadata, expiresMs } = entry;
     const key: Key =
       group === undefined ? { bucket, key: entry.key } : { bucket, key: noBytes, group, groupKey: entry.key };
     if (isReading) return { $case: 'get', value: { key, options: readAll } };
@@ -272,7 +300,7 @@ export class BulkWriter {
     if (level !== ConsistencyLevel.CONSISTENCY_LEVEL_ALL) this.possibleSiblings++;
     write.context = context;
     write.isReading = false;
-    this.#ready.push(write);
+    this.#ready.addFirst(write);
   }
 
   #doubt(write: Write): void {
@@ -283,10 +311,10 @@ export class BulkWriter {
 
   #end(write: Write, outcome: WriteOutcome): void {
     this.#open--;
-    this.#openBytes -= write.entry.data.length;
+    this.#openBytes -= write.entry.key.length + write.entry.data.length;
     if (write.isInDoubt) this.#inDoubt--;
     if (write.next === undefined) this.#lastOfKey.delete(write.name);
-    else this.#ready.push(write.next);
+    else this.#ready.addFirst(write.next);
     this.#patience.renew();
     write.onEnd(outcome);
   }

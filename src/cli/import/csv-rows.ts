@@ -112,7 +112,7 @@ class CsvRow implements Row {
   readonly #cells: readonly string[];
   readonly #columns: Columns;
 
-  constructor({ line, cells }: Cells, columns: Columns) {
+  constructor(line: number, cells: readonly string[], columns: Columns) {
     this.line = line;
     this.#cells = cells;
     this.#columns = columns;
@@ -137,27 +137,42 @@ class CsvRow implements Row {
   }
 }
 
-/** Throws UsageError if the header can't be found. */
+/** `usual`: the delimiter that the format suggests. Throws UsageError if the header can't be found. */
 export async function* csvRows(
   input: Input,
   options: CsvOptions,
+  usual: string,
   note: Note,
 ): AsyncGenerator<readonly (Row | BadRow)[], void> {
-  const { delimiter, first, above } = findLayout(input, options);
+  const { delimiter, first, above } = findLayout(input, options, usual);
   const hasHeader = options.headerLine !== 0;
   const header = hasHeader ? first.cells : first.cells.map((_, index) => String(index + 1));
   const columns = new Columns(header, `${input.name}, line ${first.line}`);
   if (above.length > 0) note(`${input.name}: skipped the text above the header in line ${first.line}`);
   const splitter = new CellSplitter(delimiter, lineBreakOf(input.head), options.hasQuotes);
   const firstLine = hasHeader ? first.lastLine + 1 : first.line;
+  const isPadded = hasHeader && header.length > 1 && header.every((name, at) => /^ \S/.test(name) === at > 0);
+  if (isPadded)
+    note(
+      `${input.name}: the header has a space after each delimiter, so that space is removed from all cells`,
+    );
+  let last: Cells | undefined;
+  const rowOf = (row: Cells): Row | BadRow => {
+    last = row;
+    const { line, cells } = row;
+    const problem = hasHeader && isSame(cells, header) ? repeatsHeader : problemOf(row, columns);
+    if (problem !== undefined) return { line, problem };
+    return new CsvRow(
+      line,
+      isPadded ? cells.map((cell, at) => (at > 0 ? cell.replace(/^ /, '') : cell)) : cells,
+      columns,
+    );
+  };
   const rowsOf = (chunk: string, isLast: boolean): (Row | BadRow)[] =>
     splitter
       .split(chunk, isLast)
       .filter(({ line }) => line >= firstLine)
-      .map((cells) => {
-        const problem = hasHeader && isSame(cells.cells, header) ? repeatsHeader : problemOf(cells, columns);
-        return problem === undefined ? new CsvRow(cells, columns) : { line: cells.line, problem };
-      });
+      .map(rowOf);
   for await (const chunk of input.chunks) {
     yield rowsOf(chunk, false);
     if (splitter.pending > rowLengthMax)
@@ -166,6 +181,10 @@ export async function* csvRows(
       );
   }
   yield rowsOf('', true);
+  if (last !== undefined && /^(grand total|total|totals|sum):?$/i.test(last.cells[0]?.trim() ?? ''))
+    note(
+      `warning: ${input.name}, line ${last.line} looks like a row of totals, but is treated like any other row`,
+    );
 }
 
 const repeatsHeader = 'the row repeats the header';
@@ -190,19 +209,21 @@ function problemOf(
 }
 
 /** Tries each delimiter, and chooses the one that yields a header with a key column. */
-function findLayout({ name, head, isComplete }: Input, options: CsvOptions): Layout {
+function findLayout({ name, head, isComplete }: Input, options: CsvOptions, usual: string): Layout {
   const { headerLine, keyNames, hasQuotes } = options;
   const chosen = options.delimiter ?? /^"?sep=(.)/i.exec(head)?.[1];
-  const samples = (chosen === undefined ? delimiters : [chosen]).map((delimiter) => {
-    const splitter = new CellSplitter(delimiter, lineBreakOf(head), hasQuotes);
-    const rows = splitter.split(head, isComplete);
-    // The first row may be longer than the sample.
-    const all = rows.length > 0 ? rows : splitter.split('', true);
-    return {
-      delimiter,
-      rows: all.filter(({ line, cells }) => line > 2 || !directive.test(cells[0] as string)),
-    };
-  });
+  const samples = (chosen === undefined ? [...new Set([usual, ...delimiters])] : [chosen]).map(
+    (delimiter) => {
+      const splitter = new CellSplitter(delimiter, lineBreakOf(head), hasQuotes);
+      const rows = splitter.split(head, isComplete);
+      // The first row may be longer than the sample.
+      const all = rows.length > 0 ? rows : splitter.split('', true);
+      return {
+        delimiter,
+        rows: all.filter(({ line, cells }) => line > 2 || !directive.test(cells[0] as string)),
+      };
+    },
+  );
   const isHeader = ({ line, cells }: Cells, index: number): boolean =>
     headerLine === undefined
       ? index <= titleRowsMax && keyNames.some((key) => findName(cells, key) !== undefined)
@@ -214,7 +235,11 @@ function findLayout({ name, head, isComplete }: Input, options: CsvOptions): Lay
     const matching = rows.slice(index).filter(({ cells }) => cells.length === first.cells.length).length;
     return [{ delimiter, first, above: rows.slice(0, index), score: first.cells.length > 1 ? matching : 0 }];
   });
-  const [best, second] = candidates.sort((a, b) => b.score - a.score);
+  // Commas and semicolons are common inside the cells of a TSV file, so they count only if it has no tabs.
+  const tabbed = candidates.find(
+    ({ delimiter, score }) => usual === '\t' && delimiter === usual && score > 0,
+  );
+  const [best, second] = tabbed === undefined ? candidates.sort((a, b) => b.score - a.score) : [tabbed];
   if (best === undefined) throw noHeader(name, samples, options);
   if (headerLine !== undefined && best.score > 0 && best.score === second?.score)
     throw new UsageError(

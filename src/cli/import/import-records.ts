@@ -59,7 +59,7 @@ export async function importRecords(
     if (error instanceof IncompleteExport) problem = error.message;
     else {
       progress.clear();
-      // What to go on with leaves out the records that were refused, so they have to be named. With --json, the failure's answer does.
+      // Resuming skips the records that were rejected, so they must be named now. With --json, the error document names them.
       if (json !== true) tellEnd(run.totals, problem, flags, terminal);
       tellResume(run.totals, files, flags, terminal);
       throw error;
@@ -148,7 +148,7 @@ function tellResume(
     ...(skip === 0 ? [] : ['--skip', String(skip)]),
   ];
   terminal.err(
-    `broken off after ${recordsText(skip)}. To go on: ${clusterCommand(flags, 'import', ...files, ...options)}\n`,
+    `interrupted after ${recordsText(skip)}. To resume: ${clusterCommand(flags, 'import', ...files, ...options)}\n`,
   );
 }
 

@@ -7,6 +7,7 @@ import type { ClusterClient } from '../client.ts';
 import { parseDurationMs } from '../duration-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { CallFailure } from '../failure.ts';
+import { tuneGarbageCollection } from '../garbage-collection.ts';
 import { Interrupt } from '../interrupt.ts';
 import { ProgressLine } from '../progress-line.ts';
 import { clusterCommand } from '../suggested-command.ts';
@@ -31,8 +32,8 @@ export interface RowSources {
 const badRowsShown = 20;
 const previewRows = 3;
 const valueBytesMax = 1024 * 1024;
-/** After Ctrl-C, writes in flight get this long to finish. */
-const drainMsMax = 5_000;
+/** After Ctrl-C, the rows that were read get this long to be written. Then the writes in flight get as long again. */
+const drainMsMax = 3_000;
 
 /** Returns the exit code. `onBegin` receives a function that returns the JSON result so far. Throws UsageError and CallFailure. */
 export async function importRows(
@@ -47,6 +48,7 @@ export async function importRows(
   const keyNames = keyNamesOf(flags);
   const target = dryRun ? undefined : await writeTarget(client, { bucket, existing, ttlMs });
   const writer = target && new BulkWriter(client, target);
+  tuneGarbageCollection();
   const interrupt = new Interrupt();
   const progress = new ProgressLine(terminal, json);
   const notes: string[] = [];
@@ -97,7 +99,11 @@ export async function importRows(
 
   let drain: NodeJS.Timeout | undefined;
   void interrupt.whenRequested.then(() => {
-    drain = setTimeout(() => writer?.stop(), drainMsMax).unref();
+    if (!dryRun) say('finishing the rows that were already read; press Ctrl-C again to quit now');
+    drain = setTimeout(() => {
+      writer?.stopSending();
+      drain = setTimeout(() => writer?.stop(), drainMsMax);
+    }, drainMsMax);
   });
   let error: unknown;
   await readAll(run, sources, flags, signal).catch((thrown: unknown) => {
@@ -119,8 +125,11 @@ export async function importRows(
       `${rowsText(writer.possibleSiblings)} had to be retried without a read from all replicas, and may appear as identical siblings. To merge them, run the import again when all nodes are up`,
     );
   say(summaryText(run, bucket, dryRun, performance.now() - startedMs));
+  if (dryRun && interrupt.requested) say('interrupted: the rest of the input was not checked');
   if (!dryRun && (interrupt.requested || error instanceof CallFailure))
-    say(`stopped after ${rowsText(totals.done)}. To resume: ${resumeCommand(sources, flags, totals.done)}`);
+    say(
+      `stopped with the first ${rowsText(totals.done)} complete. To resume: ${resumeCommand(sources, flags, totals.done)}`,
+    );
   if (error instanceof CallFailure) throw withOutcome(error, writer?.hasUnknown === true);
   if (error !== undefined) throw error;
   if (json) terminal.out(`${JSON.stringify(result())}\n`);

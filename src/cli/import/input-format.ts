@@ -47,7 +47,8 @@ export function detectFormat(input: Input, { keyNames, rowsFrom }: ReadOptions):
   if (rowsFrom !== undefined) return 'json';
   if (head[0] !== '{') return hasLinesName && !/^\[\s*\{/.test(head) ? 'jsonl' : 'json';
   const members = leadingMembers(head);
-  if (/^\{\s*"cluster_id"/.test(members.get('header') ?? '')) return 'etcd';
+  if (members.get('header')?.includes('"cluster_id"') || members.get('kvs')?.includes('"mod_revision"'))
+    return 'etcd';
   if (members.has('Keys') && members.has('Metadata'))
     throw new UsageError(`${name} is an incremental DynamoDB export. Only full exports can be imported`);
   if (members.has('exportArn') || members.has('dataFileS3Key'))
@@ -108,11 +109,7 @@ export async function readRows(
     case 'csv':
     case 'tsv': {
       const { csvRows } = await import('./csv-rows.ts');
-      return csvRows(
-        input,
-        { ...options, delimiter: options.delimiter ?? (format === 'tsv' ? '\t' : undefined) },
-        note,
-      );
+      return csvRows(input, options, format === 'tsv' ? '\t' : ',', note);
     }
     case 'jsonl':
       return sequence(input, jsonRow);

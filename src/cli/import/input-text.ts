@@ -24,6 +24,8 @@ export interface Input {
 
 /** Format detection sees at least this many characters. */
 const headLength = 64 * 1024;
+/** It sees up to this many while the first line continues, to tell a long row from a document on one line. */
+const longHeadLength = 4 * 1024 * 1024;
 const signatureBytes = 8;
 
 /** Files that people mistake for text, by their first bytes in Latin-1. */
@@ -56,10 +58,12 @@ export async function openStream(
   const rest = decode(stream, name, encoding);
   let head = '';
   let isComplete = false;
-  while (!isComplete && head.length < headLength) {
+  let hasSecondLine = false;
+  while (!isComplete && head.length < (hasSecondLine ? headLength : longHeadLength)) {
     const { done, value } = await rest.next();
     isComplete = done === true;
     head += value ?? '';
+    hasSecondLine ||= /[\r\n]./.test(value ?? '');
   }
   async function* chunks(): AsyncGenerator<string, void> {
     yield head;

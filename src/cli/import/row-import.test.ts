@@ -71,6 +71,7 @@ test.each<[string, string | Buffer, Options?]>([
   ['a title and empty rows', `Customers, May;;\n;;\n\n${delimited(';')};;\n\n`],
   ['empty margin columns', csv.replace(/^(.+)$/gm, ',$1,,')],
   ['spaces in the header', csv.replace('id,name,n', ' id, name, n ')],
+  ['a space after each delimiter', csv.replace('id,name,n', 'id, name, n').replace('8,Ben', '8, Ben')],
   ['gzip', gzipSync(csv)],
 ])('CSV with %s', async (_, content, options) => {
   expect(await read(content, options)).toMatchObject({ entries: csvEntries, bad: [] });
@@ -93,6 +94,8 @@ test.each<[string, string, Options?]>([
 test.each<[string, Options, string[]]>([
   ['Key,Value\na,1\nb,\n', {}, ['a=1', 'b=']],
   ['key,value,note\na,1,x\n', {}, ['a={"key":"a","value":"1","note":"x"}']],
+  ['key,group,value\na,g,1\n', {}, ['a={"key":"a","group":"g","value":"1"}']],
+  ['key,group,value\na,g,1\n', { groupField: 'group' }, ['g/a=1']],
   ['key,value\na,1\n', { wholeRow: true }, ['a={"key":"a","value":"1"}']],
   ['a,1\nb,2\n', { headerLine: 0 }, ['a=1', 'b=2']],
   ['a\t"x" y\nb\t{"c":1}\n', { headerLine: 0, hasQuotes: false }, ['a="x" y', 'b={"c":1}']],
@@ -102,7 +105,7 @@ test.each<[string, Options, string[]]>([
   ['{"a":{"v":1}}', { keyTemplate: 'u:{key}', valueField: 'v' }, ['u:a=1']],
   ['{"key":"a","value":"1"}', {}, ['a=1']],
   [
-    '{"key":"a","value":[1]}\n{"keyBase64":"/w==","group":"g","valueBase64":"AP8="}',
+    '{"key":"a","value":[1]}\n{"keyBase64":"/w==","keyGroup":"g","valueBase64":"AP8="}',
     {},
     ['a=[1]', 'g/0xff=0x00ff'],
   ],
@@ -118,6 +121,16 @@ test('the output of etcdctl 3.4', async () => {
   );
   expect(entries).toEqual(['/bin=0x00ff01', '/config/empty=', '/lease=held']);
   expect(notes.join('\n')).toMatch(/only 3 of 5 keys.*\n.*leases are not imported/);
+});
+
+test('JSON Lines are recognized although the first line is long', async () => {
+  const line = (id: number): string => `{"text":"${'x'.repeat(100_000)}","id":${id}}\n`;
+  const { notes } = await read(line(1) + line(2), { chunkBytes: 1000 });
+  expect(notes).toEqual([expect.stringContaining('JSON Lines; the key is "id"')]);
+});
+
+test('a row of totals is pointed out', async () => {
+  expect((await read('id,n\na,1\nTotal,1\n')).notes.at(-1)).toContain('line 3 looks like a row of totals');
 });
 
 test('DynamoDB exports and scans', async () => {

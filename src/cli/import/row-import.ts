@@ -1,6 +1,7 @@
 /** Imports rows from files: reads them, maps them to keys and values, writes them, and counts what happened. */
 
 import { grouped } from '../../core/coordinator/failure.ts';
+import { RenewedSet } from '../../core/renewed-map.ts';
 import { UsageError } from '../terminal.ts';
 import type { BulkWriter, WriteOutcome } from './bulk-writer.ts';
 import {
@@ -52,7 +53,7 @@ export class RowImport {
   readonly #writer: BulkWriter | undefined;
   readonly #options: RowImportOptions;
   /** The numbers of the rows that are being written, in ascending order. */
-  readonly #open = new Set<number>();
+  readonly #open = new RenewedSet<number>();
   #rows = 0;
   #described = '';
 
@@ -80,12 +81,13 @@ export class RowImport {
     const format = this.#options.format ?? detectFormat(input, read);
     let mapping: RowMapping | undefined;
     for await (const rows of await readRows(input, format, read, note)) {
+      if (signal.aborted) return;
       for (const row of rows) {
         if (this.#writer?.isFull === true) {
           await this.#writer.flush();
           onProgress(input);
+          if (signal.aborted) return;
         }
-        if (signal.aborted) return;
         if (!('problem' in row) && mapping === undefined) {
           mapping = new RowMapping(row, this.#options.mapping, input.name, this.#options.valueBytesMax);
           // The fields of etcd's entries are fixed, so their names would tell the user nothing.

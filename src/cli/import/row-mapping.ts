@@ -30,9 +30,9 @@ export interface Entry {
 /** The key is the first of these fields that the first row has, unless an option chooses it. */
 const usualKeys = ['key', 'id', '_id', 'keyBase64'];
 /** The fields that `kindred export --format jsonl` writes. */
-const plainFields = new Set(
-  'key keybase64 group groupbase64 value valuebase64 contenttype metadata expires'.split(' '),
-);
+const plainFields = /^((key|keyGroup|value)(Base64)?|Value|VALUE|contentType|metadata|expireTime)$/;
+/** Only some rows of a plain export have this field. */
+const plainGroup = 'keyGroup';
 const placeholder = /\{([^{}]+)\}/;
 const keyBytesMax = 1024;
 const groupBytesMax = 255;
@@ -89,16 +89,12 @@ export class RowMapping {
       );
     const isUsual = valueField === undefined && !wholeRow && first.name === undefined;
     const value = isUsual ? find('value', 'valueBase64') : undefined;
+    if (groupField !== undefined) this.#group = resolve(groupField);
     this.#isPlain = value !== undefined && this.#otherField(names) === undefined;
+    if (this.#isPlain) this.#group ??= plainGroup;
     if (valueField !== undefined) this.#value = resolve(valueField);
     else if (this.#isPlain) this.#value = value;
     else if (isUsual && isPair && !this.#key.includes('2')) this.#value = '2';
-    this.#group =
-      groupField === undefined
-        ? this.#isPlain
-          ? (find('group') ?? 'group')
-          : undefined
-        : resolve(groupField);
     this.#contentType = options.contentType;
     this.#valueBytesMax = valueBytesMax;
     const keyText = keyTemplate ?? (key === undefined ? 'the member name' : namesText([key]));
@@ -147,14 +143,14 @@ export class RowMapping {
 
   #groupOf(row: Row): Buffer | undefined {
     if (this.#group === undefined) return undefined;
-    if (this.#isPlain && /^group$/i.test(this.#group) && !fieldIn(row, this.#group)?.text) return undefined;
+    if (this.#group === plainGroup && !fieldIn(row, this.#group)?.text) return undefined;
     const group = keyPart(row, this.#group);
     checkLength('group', group, groupBytesMax);
     return group;
   }
 
   #otherField(names: readonly string[]): string | undefined {
-    return names.find((name) => !plainFields.has(name.toLowerCase()) && !this.#key.includes(name));
+    return names.find((name) => !plainFields.test(name) && !this.#key.includes(name) && name !== this.#group);
   }
 
   #extrasOf(row: Row): Pick<Entry, 'metadata' | 'expiresMs'> & { readonly contentType: string | undefined } {
@@ -165,7 +161,7 @@ export class RowMapping {
         `the field ${namesText([other])} would be lost. Use --whole-row to store it, or --value-field ${this.#value} to drop it`,
       );
     this.#checkedNames = names;
-    const [contentType, metadata, expires] = ['contentType', 'metadata', 'expires'].map((name) => {
+    const [contentType, metadata, expires] = ['contentType', 'metadata', 'expireTime'].map((name) => {
       const field = row.field(name);
       return field === undefined || field.type === 'null' || field.text === '' ? undefined : field;
     });
@@ -234,7 +230,7 @@ function timeOf({ text }: Field): number {
   const timeMs = /^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/.test(text) ? Date.parse(text) : Number.NaN;
   if (!(timeMs >= 0))
     throw new RowError(
-      '"expires" must be a time such as 2030-01-31T12:00:00Z. Use --whole-row to store it as part of the value',
+      '"expireTime" must be a time such as 2030-01-31T12:00:00Z. Use --whole-row to store it as part of the value',
     );
   return timeMs;
 }

@@ -1,5 +1,6 @@
 /** Asks the cluster about the target bucket, and decides how an import writes to it. */
 
+import { loadHash64 } from '../../env/xxhash.ts';
 import { BucketServiceDefinition, ConflictPolicy } from '../../gen/kindred/v1/bucket.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { BlindWrite } from '../../gen/kindred/v1/types.ts';
@@ -40,6 +41,7 @@ export async function writeTarget(
     blind,
     ttlMs,
     hasRequestIds,
+    hash: await loadHash64(),
     mapNumber: topology.epoch,
     valueBytesMax: bucket.maxValueBytes,
   };

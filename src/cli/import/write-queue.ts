@@ -1,0 +1,33 @@
+/**
+ * The writes that an import has yet to send. They leave in blocks, each sorted by position on the ring. Nodes store keys in that
+ * order, so consecutive writes touch the same parts of their memtables and Merkle trees, which saves CPU time.
+ */
+
+export class WriteQueue<Write extends { readonly position: number }> {
+  /** The next block, which grows while the current one is sent. */
+  #incoming: Write[] = [];
+  /** The current block in descending order, followed by the writes that must not wait. */
+  #block: Write[] = [];
+
+  /** `write.position` is an unsigned 32-bit number. */
+  add(write: Write): void {
+    this.#incoming.push(write);
+  }
+
+  /** Queues a write ahead of all others, such as a retry. */
+  addFirst(write: Write): void {
+    this.#block.push(write);
+  }
+
+  take(): Write | undefined {
+    if (this.#block.length === 0 && this.#incoming.length > 0) {
+      const writes = this.#incoming;
+      const { length } = writes;
+      // A typed array sorts several times faster than objects with a comparison function.
+      const order = new Float64Array(length).map((_, at) => (writes[at] as Write).position * length + at);
+      this.#block = Array.from(order.sort().reverse(), (sorted) => writes[sorted % length] as Write);
+      this.#incoming = [];
+    }
+    return this.#block.pop();
+  }
+}
