@@ -42,7 +42,7 @@ export function addDevCommand(program: Command, context: DevContext): void {
     .option('--json', 'show the log lines of the nodes as they are')
     .option(
       '--commands',
-      'read commands (get KEY, kill n2, ...) from standard input even if it is no terminal',
+      'read commands (get KEY, kill n2, ...) from standard input even if it is not a terminal',
     )
     .addOption(
       new Option(

@@ -42,7 +42,7 @@ export async function runSession(parts: Omit<SessionParts, 'plan' | 'certificate
   return await new DevSession({ ...parts, certificates, plan: planStart(founders, directories) }).run();
 }
 
-/** The exit code when nodes have ended though nobody asked them to here. A node that somebody else stopped ended with 0. */
+/** The exit code of `dev` after its nodes exited unexpectedly. A node that was stopped from outside exits with 0. */
 function codeOfUnasked(exitCode: number | undefined): number {
   return exitCode === undefined || exitCode === SERVER_EXIT.ok ? SERVER_EXIT.failed : exitCode;
 }
@@ -246,9 +246,9 @@ class DevSession {
   }
 
   private afterDeath(id: string, exitCode: number | undefined): string {
-    // Nobody has stopped it.
+    // The prompt did not stop this node.
     if (exitCode === SERVER_EXIT.ok) return 'it was removed from the cluster, or stopped by a signal';
-    if (!this.takesCommands) return 'it is not started again by itself';
+    if (!this.takesCommands) return 'it is not restarted automatically';
     const again = `to start it again type: start ${id}`;
     return exitCode === SERVER_EXIT.storage ? `do what its last line says, and then, ${again}` : again;
   }
