@@ -4,6 +4,7 @@
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
+import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
 import type { NodePorts } from './port-plan.ts';
 
@@ -196,7 +197,25 @@ export function childEnvironment(
   return { ...Object.fromEntries(kept), NO_COLOR: '1' };
 }
 
+/**
+ * Whether a server accepts connections on the port. If none does and the port is in the kernel's ephemeral range, a socket can
+ * connect to itself. Closing that socket normally would block the port for a minute, so the probe resets it.
+ */
+function isListening(host: string, port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect({ host, port });
+    socket.once('error', () => resolve(false));
+    socket.once('connect', () => {
+      const isSelf = socket.localPort === port;
+      if (isSelf) socket.resetAndDestroy();
+      else socket.destroy();
+      resolve(!isSelf);
+    });
+  });
+}
+
 async function isReady(host: string, port: number): Promise<boolean> {
+  if (!(await isListening(host, port))) return false;
   try {
     const answer = await fetch(`http://${host}:${port}/readyz`, {
       signal: AbortSignal.timeout(PROBE_MS_MAX),
