@@ -170,6 +170,8 @@ async function readClusters(path: string): Promise<ClustersFile> {
       { cause },
     );
   }
+  if (content === null)
+    throw new UsageError(`${path} is empty; add a "clusters" section, or remove the file`);
   const checked = form.safeParse(content);
   if (checked.success) return checked.data as ClustersFile;
   const problems = checked.error.issues.map(

@@ -157,6 +157,7 @@ test('a clusters file may be UTF-16, and mistakes are named', async () => {
   expect(await using(join(scratch.folder, 'typo.yaml'))).toMatchObject(
     usageError(/KINDRED_CLUSTERS names .*typo\.yaml, which does not exist/),
   );
+  expect(await using(file('c.yaml', ''))).toMatchObject(usageError(/c\.yaml is empty/));
   const plain = await put(['-e', port.address], { KINDRED_CLUSTERS: file('c.yaml', text) });
   expect(plain.err).toMatch(/takes TLS only.*add --cluster dev/);
 });

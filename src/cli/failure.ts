@@ -56,7 +56,7 @@ export class CallFailure extends Error {
     return new CallFailure({ ...this, message: this.message, outcome: 'unknown' }, { cause: this });
   }
 
-  /** Whether another attempt may do better: no server answered, this one is going away, or there is a new token to send. */
+  /** Whether another attempt may do better: no server responded, this one is going away, or there is a new token to send. */
   get isOfThisEndpoint(): boolean {
     return this.reason === 'CONNECTION' || this.reason === 'NODE_DRAINING' || this.hasNewToken;
   }

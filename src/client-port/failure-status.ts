@@ -58,7 +58,10 @@ const statuses: {
       status.UNAVAILABLE,
       ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,
       `the level needs ${replicas(failure.required)}, ${failure.alive} of the key's are up; nothing was sent. ` +
-        (failure.advice ?? 'Try again later, or accept a weaker level'),
+        (failure.advice ??
+          (failure.alive === 0
+            ? 'Try again when a replica is up'
+            : 'Try again later, or accept a weaker level')),
     ),
   'quorum-timeout': (failure, operation) => ({
     code: status.DEADLINE_EXCEEDED,

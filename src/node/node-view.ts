@@ -104,12 +104,12 @@ function alarmsOf(parts: NodeParts, config: Config, unreadyReason: string | unde
   ];
 }
 
-function reasonWithoutVote({ storeRefill, levelStore }: NodeParts): string {
+function reasonWithoutVote({ storeRefill, levelStore, layout }: NodeParts): string {
   if (storeRefill.isCopying) return 'it is still copying them';
   const { uncompared, isLevel } = levelStore;
   if (uncompared.length > 0) return `it has to be compared with ${uncompared.join(', ')}`;
   if (isLevel) return 'it waits for the next cluster map';
-  return 'most owners of some keys have lost their data. To accept that loss, run kindred cluster recover';
+  return `most replicas of some keys have a new or copied data directory. To continue with the data that they have, run kindred cluster recover --confirm ${layout.map.clusterId}`;
 }
 
 /** An alarm is raised when hints fill more than this part of their bound. */
