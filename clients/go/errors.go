@@ -283,6 +283,8 @@ type failure struct {
 	noConnection *noConnection
 	// ofStream: a pipeline's stream ended. Why need not have to do with each of the operations that it leaves.
 	ofStream bool
+	// tokenExpired: a stream outlived the token that it was opened with.
+	tokenExpired bool
 }
 
 // failureOf reads a gRPC error.
@@ -323,11 +325,12 @@ func (f failure) worthRetrying(ended bool) bool {
 	if ended {
 		return false
 	}
-	if f.ofStream {
+	if f.ofStream || f.tokenExpired {
 		return true
 	}
 	if f.detail != nil {
-		return f.detail.GetSafeToRetry() && Reason(f.detail.GetReason()).transient()
+		// UNAVAILABLE is transient even if this client doesn't know the reason.
+		return f.detail.GetSafeToRetry() && (f.code == codes.Unavailable || Reason(f.detail.GetReason()).transient())
 	}
 	switch f.code {
 	case codes.Unavailable, codes.Canceled, codes.Internal, codes.Unknown:

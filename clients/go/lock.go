@@ -49,7 +49,7 @@ func WithLockTTL(ttl time.Duration) LockOption {
 }
 
 // WithLockWait sets how long to wait for others, who may hold the lock for longer: [ErrKeyExists]. 0 tries once. Default: as
-// long as the context allows.
+// long as the context allows. The wait continues through node restarts.
 func WithLockWait(wait time.Duration) LockOption {
 	return func(o *lockOptions) { o.wait = max(0, wait) }
 }
@@ -75,16 +75,26 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 		o.holder = fmt.Sprint(host, " ", os.Getpid())
 	}
 	begun := time.Now()
+	a := acquisition{client: c, key: op.key, options: o}
 	for tries := 1; ; tries++ {
-		lock, taken, err := c.tryLock(ctx, op.key, o)
-		if lock != nil || err != nil {
-			return lock, err
+		lock, taken, err := a.try(ctx)
+		if lock != nil {
+			return lock, nil
+		}
+		if err != nil && (ctx.Err() != nil || c.closedError() != nil || !worthWaiting(err, tries == 1)) {
+			return nil, err
 		}
 		delay := backoff(tries)
 		if o.wait >= 0 {
 			left := o.wait - time.Since(begun)
 			if left <= 0 {
-				return nil, heldByOther(op, taken, tries)
+				if err == nil {
+					return nil, heldByOther(op, taken, tries)
+				}
+				if a.unresolved != nil {
+					return nil, a.unresolved
+				}
+				return nil, err
 			}
 			delay = min(delay, left)
 		}
@@ -94,23 +104,65 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 	}
 }
 
-// tryLock returns the lock, or who holds it.
-func (c *Client) tryLock(ctx context.Context, key Key, o lockOptions) (*Lock, *CompareResult, error) {
+// worthWaiting reports whether a node restart, a leader change or an overload can cause err.
+func worthWaiting(err error, firstTry bool) bool {
+	var e *Error
+	if !errors.As(err, &e) {
+		return false
+	}
+	unavailable := e.Code == codes.Unavailable || e.Code == codes.DeadlineExceeded
+	switch {
+	case e.Detail != nil:
+		return unavailable || e.Code == codes.Aborted || e.Reason.transient()
+	case firstTry:
+		// If the first try reaches no node, the address or the TLS settings are probably wrong.
+		return unavailable && e.Outcome == OutcomeUnknown
+	default:
+		return unavailable || e.Code == codes.Canceled || e.Code == codes.Internal || e.Code == codes.Unknown
+	}
+}
+
+// An acquisition is the state of one call of [Client.Lock].
+type acquisition struct {
+	client  *Client
+	key     Key
+	options lockOptions
+	// unresolved is the failure of a put that may have acquired the lock. Retrying with its request ID finds out.
+	unresolved *Error
+}
+
+// try returns the lock, or who holds it.
+func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
+	c, key, o := a.client, a.key, a.options
 	// An answer that comes when the lock has expired is of no use.
 	ctx, cancel := context.WithTimeout(ctx, o.ttl)
 	defer cancel()
+	opts := []PutOption{WithTTL(o.ttl), WithCurrent()}
+	if a.unresolved != nil {
+		opts = append(opts, WithRequestID(a.unresolved.RequestID))
+	}
 	sent := time.Now()
-	taken, err := c.PutIfAbsent(ctx, key.Bucket, key.Key, Value{Data: []byte(o.holder)}, WithTTL(o.ttl), WithCurrent())
-	if err != nil || !taken.Applied {
-		return nil, taken, err
+	taken, err := c.PutIfAbsent(ctx, key.Bucket, key.Key, Value{Data: []byte(o.holder)}, opts...)
+	if errors.Is(err, ErrRequestForgotten) {
+		a.unresolved = nil
+	} else if errors.Is(err, ErrOutcomeUnknown) {
+		errors.As(err, &a.unresolved)
+	}
+	if err != nil {
+		return nil, nil, err
 	}
 	l := &Lock{client: c, key: key, token: taken.Revision, ttl: o.ttl, causal: taken.Context}
 	l.heldSince(sent)
-	if taken.Report.Replayed {
-		// The answer is old, and the lock may have been lost since.
-		if held, err := l.touch(ctx); err != nil || !held {
-			return nil, taken, err
+	held := taken.Applied
+	if held && (taken.Report.Replayed || a.unresolved != nil) {
+		// The lease may have started with an earlier put, and may have ended since.
+		if held, err = l.touch(ctx); err != nil {
+			return nil, nil, err
 		}
+	}
+	a.unresolved = nil
+	if !held {
+		return nil, taken, nil
 	}
 	l.ctx, l.end = context.WithCancelCause(c.ctx)
 	go l.keep()

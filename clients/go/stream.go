@@ -35,10 +35,11 @@ func follow[Message any](
 		a.endpoint = c.route(op.key, a.endpoint)
 		a.made++
 		stream, err := open(ctx, a.endpoint)
+		delivered := false
 		for err == nil {
 			var message *Message
 			if message, err = stream.Recv(); err == nil {
-				a.made, a.mistake = 1, ""
+				a.made, a.mistake, delivered = 1, "", true
 				if !take(message) {
 					return nil
 				}
@@ -52,6 +53,9 @@ func follow[Message any](
 		}
 		ended := cmp.Or(c.closedError(), ctx.Err())
 		f := failureOf(err, true)
+		// A node ends a stream when its token expires. If the stream has delivered a message, the token was valid, so the
+		// stream is reopened with the current one. A token that is rejected before the first message is a permanent failure.
+		f.tokenExpired = delivered && f.code == codes.Unauthenticated
 		failed := a.failed(f, ended)
 		delay, again := a.next(f, ended != nil, time.Until(giveUp))
 		if !again {

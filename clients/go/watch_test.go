@@ -92,3 +92,23 @@ func TestWatchEndsWithItsContextAndItsClient(t *testing.T) {
 		}
 	}
 }
+
+func TestWatchReopensWhenItsTokenExpires(t *testing.T) {
+	n := startNode(t, func(n *fakeNode) {
+		n.onWatch = func(r *kindredv1.WatchRequest, stream watchStream) error {
+			// The third call is rejected before its first message.
+			if token := r.GetResumeToken(); len(token) < 2 {
+				if err := stream.Send(&kindredv1.WatchResponse{Synced: true, ResumeToken: append(token, 'x')}); err != nil {
+					return err
+				}
+			}
+			return failing(codes.Unauthenticated, notApplied(ReasonUnspecified))
+		}
+	})
+	var last error
+	for _, last = range dialNodes(t, []*fakeNode{n}).Watch("b").All(t.Context()) {
+	}
+	if calls := len(requests[*kindredv1.WatchRequest](n)); asError(t, last).Code != codes.Unauthenticated || calls != 3 {
+		t.Errorf("got %v after %d calls", last, calls)
+	}
+}

@@ -177,3 +177,13 @@ async def test_a_watch_tells_changes_gaps_and_that_it_is_in_step(
 def test_a_watch_of_a_key_has_no_range() -> None:
     with Client("127.0.0.1:1") as client, pytest.raises(InvalidRequestError, match="not both"):
         client.watch("b", key="a", prefix="a")
+
+
+async def test_a_stream_reopens_when_its_token_expires(node: ScriptedNode, make_client: MakeClient) -> None:
+    expired = fail(grpc.StatusCode.UNAUTHENTICATED, types_pb2.ERROR_REASON_UNSPECIFIED)
+    node.streams = [[page("a", "behind a"), expired], [page("b", "behind b"), expired], [expired]]
+    with pytest.raises(KindredError) as raised:
+        await listed(make_client(node).scan("b"))
+    assert raised.value.code is grpc.StatusCode.UNAUTHENTICATED
+    requests: list[Any] = [request for _, request in node.received]
+    assert [request.resume_token for request in requests] == [b"", b"behind a", b"behind b"]

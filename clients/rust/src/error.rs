@@ -306,7 +306,11 @@ impl Error {
             _ => Outcome::Unknown,
         };
         let transient = match &detail {
-            Some(detail) => detail.safe_to_retry && status::is_transient(detail.reason()),
+            // UNAVAILABLE is transient even if this client doesn't know the reason.
+            Some(detail) => {
+                detail.safe_to_retry
+                    && (code == Code::Unavailable || status::is_transient(detail.reason()))
+            }
             None => code == Code::Unavailable,
         };
         Self(Box::new(Inner {
@@ -338,6 +342,13 @@ impl Error {
         };
         Self::failed(Kind::Write, Code::FailedPrecondition, message, Some(detail))
             .after(tries, false)
+    }
+
+    /// The same, of a stream that has delivered a message. A node ends a stream when its token expires, so such a stream is
+    /// reopened with the current token. A token that is rejected before the first message is a permanent failure.
+    pub(crate) fn after_delivery(mut self) -> Self {
+        self.0.transient |= self.0.code == Code::Unauthenticated;
+        self
     }
 
     /// The same, of the write with this id.

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tonic::Code;
 
 use crate::backoff::Backoff;
-use crate::error::{Error, Kind};
+use crate::error::{Error, Kind, Outcome};
 use crate::operation::{Expiry, OperationFuture};
 use crate::{
     Client, Compared, Condition, ConsistencyLevel, Context, Durability, ErrorReason, GetResult,
@@ -47,7 +48,7 @@ impl Acquire {
         self
     }
 
-    /// How long to wait for others; zero: tries once. Default: for ever.
+    /// How long to wait for others, including through node restarts; zero: tries once. Default: forever.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);
         self
@@ -72,42 +73,25 @@ impl Acquire {
         let begun = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
         let mut tries = 0;
+        let mut unresolved = None;
         loop {
             tries += 1;
-            let sent = Instant::now();
-            let put = self
-                .client
-                .put(&self.bucket, &self.name, holder.as_str())
-                .ttl(self.ttl)
-                .only_if(Condition::Absent)
-                .return_current()
-                // An answer that comes when the lock has expired is of no use.
-                .within(self.ttl);
-            let (context, by) = match put.await? {
-                Compared::Applied(taken) => {
-                    let context = taken.context.clone();
-                    if let Some(lock) = self.taken(taken, sent).await? {
-                        return Ok(lock);
-                    }
-                    (context, String::new())
+            let failure = match self.attempt(&holder, &mut unresolved).await {
+                Ok(Attempt::Acquired(lock)) => return Ok(lock),
+                Ok(Attempt::Held { context, by }) => {
+                    unresolved = None;
+                    let name = String::from_utf8_lossy(&self.name);
+                    let message = format!("the lock {name:?} is held{by}");
+                    Error::held_by_others(message, &context, tries)
                 }
-                Compared::Refused(refused) => {
-                    let by = match refused.current {
-                        Some(GetResult::Found(found)) => {
-                            format!(" by {}", String::from_utf8_lossy(&found.value.data))
-                        }
-                        _ => String::new(),
-                    };
-                    (refused.context, by)
-                }
+                Err(error) if is_worth_waiting(&error, tries == 1) => error,
+                Err(error) => return Err(error),
             };
             let mut delay = backoff.next_delay();
             if let Some(wait) = self.wait {
                 let left = wait.saturating_sub(begun.elapsed());
                 if left.is_zero() {
-                    let name = String::from_utf8_lossy(&self.name);
-                    let message = format!("the lock {name:?} is held{by}");
-                    return Err(Error::held_by_others(message, &context, tries));
+                    return Err(unresolved.unwrap_or(failure));
                 }
                 delay = delay.min(left);
             }
@@ -115,8 +99,59 @@ impl Acquire {
         }
     }
 
-    /// The lock, unless it was lost while its answer was.
-    async fn taken(&self, taken: PutResult, sent: Instant) -> Result<Option<Lock>, Error> {
+    /// `unresolved` is the failure of a put that may have acquired the lock. Retrying with its request ID finds out.
+    async fn attempt(
+        &self,
+        holder: &str,
+        unresolved: &mut Option<Error>,
+    ) -> Result<Attempt, Error> {
+        let mut put = self
+            .client
+            .put(&self.bucket, &self.name, holder)
+            .ttl(self.ttl);
+        if let Some(id) = unresolved.as_ref().and_then(Error::request_id) {
+            put = put.request_id(id);
+        }
+        let sent = Instant::now();
+        // An answer that comes when the lock has expired is of no use.
+        let put = put
+            .only_if(Condition::Absent)
+            .return_current()
+            .within(self.ttl);
+        let compared = put.await.inspect_err(|error| {
+            if error.reason() == ErrorReason::RequestForgotten {
+                *unresolved = None;
+            } else if error.outcome() == Some(Outcome::Unknown) {
+                *unresolved = Some(error.clone());
+            }
+        })?;
+        match compared {
+            Compared::Applied(taken) => {
+                let context = taken.context.clone();
+                let by = String::new();
+                let lock = self.taken(taken, sent, unresolved.is_some()).await?;
+                Ok(lock.map_or(Attempt::Held { context, by }, Attempt::Acquired))
+            }
+            Compared::Refused(refused) => {
+                let by = match refused.current {
+                    Some(GetResult::Found(found)) => {
+                        format!(" by {}", String::from_utf8_lossy(&found.value.data))
+                    }
+                    _ => String::new(),
+                };
+                let context = refused.context;
+                Ok(Attempt::Held { context, by })
+            }
+        }
+    }
+
+    /// The lock, unless its lease started with an earlier put and has ended since.
+    async fn taken(
+        &self,
+        taken: PutResult,
+        sent: Instant,
+        is_retry: bool,
+    ) -> Result<Option<Lock>, Error> {
         let (state, _) = watch::channel(Some(sent + self.ttl));
         let held = Arc::new(Held {
             client: self.client.clone(),
@@ -126,7 +161,7 @@ impl Acquire {
             context: taken.context,
             state,
         });
-        if taken.report.replayed && !held.touch().await? {
+        if (taken.report.replayed || is_retry) && !held.touch().await? {
             return Ok(None);
         }
         Ok(Some(Lock {
@@ -135,6 +170,20 @@ impl Acquire {
             held,
         }))
     }
+}
+
+enum Attempt {
+    Acquired(Lock),
+    Held { context: Context, by: String },
+}
+
+/// Whether a node restart, a leader change or an overload can cause this failure.
+fn is_worth_waiting(error: &Error, is_first_try: bool) -> bool {
+    // If the first try reaches no node, the address or the TLS settings are probably wrong.
+    if is_first_try && error.detail().is_none() && error.outcome() == Some(Outcome::NotApplied) {
+        return false;
+    }
+    error.is_transient() || matches!(error.code(), Code::DeadlineExceeded | Code::Aborted)
 }
 
 impl IntoFuture for Acquire {
@@ -254,7 +303,13 @@ impl Held {
 async fn keep(held: Arc<Held>) {
     // So long after the last touch that succeeded comes the next, so that two may fail.
     let interval = held.ttl.mul_f64(0.3);
-    let mut next = Instant::now() + interval;
+    let Some(until) = *held.state.borrow() else {
+        return;
+    };
+    // The lease started when the request was sent, however long the response took.
+    let mut next = until
+        .checked_sub(held.ttl.saturating_sub(interval))
+        .unwrap_or_else(Instant::now);
     loop {
         let Some(until) = *held.state.borrow() else {
             return;

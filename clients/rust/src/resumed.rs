@@ -164,7 +164,11 @@ async fn follow<R: Resumable>(
                         if has_moved || reader.missed(attempts.deadline()) {
                             attempts = patience();
                         }
-                        failure
+                        if has_moved {
+                            failure.after_delivery()
+                        } else {
+                            failure
+                        }
                     }
                 }
             }

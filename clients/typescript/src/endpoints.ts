@@ -3,6 +3,8 @@
  * ones are passed over while gRPC connects them again.
  */
 
+import { isIP } from 'node:net';
+import { checkServerIdentity } from 'node:tls';
 import { ChannelCredentials, connectivityState } from '@grpc/grpc-js';
 import { type Channel, ClientError, createChannel, createClientFactory } from 'nice-grpc';
 import { type ConnectionProblem, connectionProblem } from './connection-problem.ts';
@@ -45,8 +47,9 @@ export class Endpoint {
     this.#channel = createChannel(address, credentials, {
       // Retries are the client's: only it knows which are safe, and what they mean for the outcome.
       'grpc.enable_retries': 0,
-      'grpc.keepalive_time_ms': 20_000,
-      'grpc.keepalive_timeout_ms': 10_000,
+      // Together, these detect a hung node within 15 seconds.
+      'grpc.keepalive_time_ms': 10_000,
+      'grpc.keepalive_timeout_ms': 5000,
       'grpc.initial_reconnect_backoff_ms': 100,
       'grpc.max_reconnect_backoff_ms': 2000,
       // A record with all its siblings may have 8 MiB and more.
@@ -113,9 +116,29 @@ export class Endpoint {
   }
 }
 
+/**
+ * grpc-js sends the host as the TLS server name (SNI) even if it is an IP address, which RFC 6066 forbids and Node 25 and later
+ * reject. grpc-js can't omit the name, so an IP address gets a placeholder, and the certificate is verified against the address.
+ */
+function securityOf(
+  address: string,
+  tls: TlsOptions | undefined,
+): { readonly credentials: ChannelCredentials; readonly tlsOptions?: object } {
+  if (tls === undefined) return { credentials: ChannelCredentials.createInsecure() };
+  const pems = [tls.ca ?? null, tls.key ?? null, tls.cert ?? null] as const;
+  const host = address.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');
+  if (isIP(host) === 0) return { credentials: ChannelCredentials.createSsl(...pems) };
+  return {
+    credentials: ChannelCredentials.createSsl(...pems, {
+      checkServerIdentity: (_placeholder, certificate) => checkServerIdentity(host, certificate),
+    }),
+    tlsOptions: { 'grpc.ssl_target_name_override': 'ip-address.invalid', 'grpc.default_authority': address },
+  };
+}
+
 /** The endpoints of a client. */
 export class Endpoints {
-  readonly #credentials: ChannelCredentials;
+  readonly #tls: TlsOptions | undefined;
   /** A token in plain text must not leave this machine. */
   readonly #staysHere: boolean;
   readonly #inTurn: readonly Endpoint[];
@@ -136,10 +159,7 @@ export class Endpoints {
       if (!this.mayUse(address))
         throw new TypeError(`others could read the token on its way to ${address}: connect with tls`);
     }
-    this.#credentials =
-      tls === undefined
-        ? ChannelCredentials.createInsecure()
-        : ChannelCredentials.createSsl(tls.ca ?? null, tls.key ?? null, tls.cert ?? null);
+    this.#tls = tls;
     this.#inTurn = [...new Set(addresses)].map((address) => this.at(address));
   }
 
@@ -163,7 +183,8 @@ export class Endpoints {
     if (known !== undefined) return known;
     // A proxy is another machine.
     const options = this.#staysHere ? { 'grpc.enable_http_proxy': 0 } : {};
-    const endpoint = new Endpoint(address, this.#credentials, () => this.#wake(), options);
+    const { credentials, tlsOptions } = securityOf(address, this.#tls);
+    const endpoint = new Endpoint(address, credentials, () => this.#wake(), { ...options, ...tlsOptions });
     this.#byAddress.set(address, endpoint);
     return endpoint;
   }

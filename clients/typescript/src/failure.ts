@@ -159,6 +159,14 @@ export function outdatedToken(endpoint: string): Failure {
   };
 }
 
+/**
+ * A node ends a stream when its token expires. If the stream has delivered a message, the token was valid, so the stream is
+ * reopened with the current one. A token that is rejected before the first message remains a permanent failure.
+ */
+export function isExpiredStream(failure: Failure, hasDelivered: boolean): boolean {
+  return hasDelivered && failure.code === 'UNAUTHENTICATED';
+}
+
 /** The time for the whole operation is over. */
 export function timedOut(timeoutMs: number, sent: Sent): Failure {
   return {

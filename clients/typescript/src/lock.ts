@@ -17,7 +17,7 @@ import { pause } from './waiting.ts';
 export interface LockOptions {
   /** After how many milliseconds others get the lock of a holder that is gone. Default: 10,000. */
   readonly ttlMs?: number | undefined;
-  /** How many milliseconds to wait for others. 0: one try. Default: until `signal` is aborted. */
+  /** How many milliseconds to wait for others, including through node restarts. 0: one try. Default: until `signal` is aborted. */
   readonly waitMs?: number | undefined;
   /** Who holds the lock, for people to read. Default: the host's name and the process's id. */
   readonly holder?: string | undefined;
@@ -125,7 +125,7 @@ export class Lock {
   }
 }
 
-/** Waits until nobody else holds the lock, and takes it. Throws KindredError. */
+/** Waits until the lock is free and acquires it. Transient failures don't end the wait. Throws KindredError. */
 export async function acquireLock(
   client: LockClient,
   bucket: string,
@@ -139,24 +139,51 @@ export async function acquireLock(
   // An answer that comes when the lock has expired is of no use.
   const call = { timeoutMs: Math.min(timeoutMs, ttlMs), signal };
   const waitUntilMs = performance.now() + waitMs;
-  for (let tries = 1; ; tries++) {
+  const holding = { client, bucket, name, ttlMs, timeoutMs: call.timeoutMs };
+  /** The failure of a put that may have acquired the lock. Retrying with its request ID finds out. */
+  let unresolved: KindredError | undefined;
+
+  async function tryOnce(): Promise<Lock | CompareResult> {
     let sentMs = performance.now();
-    const taken = await client.putIfAbsent(bucket, name, holder, { ...call, ttlMs, returnCurrent: true });
-    if (taken.applied) {
-      const { context, revision, report } = taken;
-      let isHeld = true;
-      if (report.replayed) {
-        // The answer is old, and the lock may have been lost since.
-        sentMs = performance.now();
-        isHeld = await isStillHeld(client.touch(bucket, name, { ...exact, ...call, ttlMs, context }));
-      }
-      const holding = { client, bucket, name, ttlMs, timeoutMs: call.timeoutMs, context };
-      if (isHeld) return new Lock(holding, revision, sentMs);
+    const put = { ...call, ttlMs, returnCurrent: true, requestId: unresolved?.requestId };
+    const taken = await client.putIfAbsent(bucket, name, holder, put).catch((error: KindredError) => {
+      if (error.reason === 'REQUEST_FORGOTTEN') unresolved = undefined;
+      else if (error.outcome === 'UNKNOWN') unresolved = error;
+      throw error;
+    });
+    let isHeld = taken.applied;
+    if (taken.applied && (taken.report.replayed || unresolved !== undefined)) {
+      // The lease may have started with an earlier put, and may have ended since.
+      sentMs = performance.now();
+      isHeld = await isStillHeld(
+        client.touch(bucket, name, { ...exact, ...call, ttlMs, context: taken.context }),
+      );
     }
+    unresolved = undefined;
+    return isHeld ? new Lock({ ...holding, context: taken.context }, taken.revision, sentMs) : taken;
+  }
+
+  for (let tries = 1; ; tries++) {
+    const result = await tryOnce().catch((error: unknown) => {
+      if (error instanceof KindredError && isWorthWaiting(error, tries === 1)) return error;
+      throw error;
+    });
+    if (result instanceof Lock) return result;
     const leftMs = waitUntilMs - performance.now();
-    if (leftMs <= 0) throw heldByOther(name, taken, tries);
+    if (leftMs <= 0)
+      throw result instanceof KindredError ? (unresolved ?? result) : heldByOther(name, result, tries);
     await pause(Math.min(leftMs, backoffMs(tries, Math.random())), signal ?? neverAborted);
   }
+}
+
+/** Whether a node restart, a leader change or an overload can cause this failure. */
+function isWorthWaiting({ code, reason, detail, outcome }: KindredError, isFirstTry: boolean): boolean {
+  const isUnavailable = code === 'UNAVAILABLE' || code === 'DEADLINE_EXCEEDED';
+  if (detail !== undefined)
+    return isUnavailable || code === 'ABORTED' || reason === 'NODE_OVERLOADED' || reason === 'DISK_FULL';
+  // If the first try reaches no node, the address or the TLS settings are probably wrong.
+  if (isFirstTry) return isUnavailable && outcome === 'UNKNOWN';
+  return isUnavailable || code === 'INTERNAL' || code === 'UNKNOWN';
 }
 
 async function isStillHeld(touch: Promise<{ readonly applied: boolean }>): Promise<boolean> {

@@ -9,6 +9,7 @@ import {
   errorOf,
   type Failure,
   failureOfCall,
+  isExpiredStream,
   isRetryable,
   noConnection,
   notSent,
@@ -57,6 +58,7 @@ export async function* resumedStream<Message>(
   try {
     for (;;) {
       let failure: Failure;
+      let hasDelivered = false;
       const endpoint = await connected(endpoints, signal, giveUpMs - performance.now(), last);
       if (signal.aborted) failure = stopped(endpoints, signal, notSent);
       else if (endpoint === 'given-up') failure = timedOut(timeoutMs, notSent);
@@ -68,6 +70,7 @@ export async function* resumedStream<Message>(
           call = attempts.call(signal);
           for await (const message of open(endpoint, call)) {
             failures = 0;
+            hasDelivered = true;
             yield message;
           }
           failure = streamEnded(endpoint.address);
@@ -80,7 +83,8 @@ export async function* resumedStream<Message>(
       if (failures === 0) giveUpMs = performance.now() + timeoutMs;
       failures += 1;
       const waitMs = backoffMs(failures, Math.random(), retryAfterMs(failure));
-      if (!isRetryable(failure) || performance.now() + waitMs >= giveUpMs) {
+      const mayReopen = isRetryable(failure) || isExpiredStream(failure, hasDelivered);
+      if (!mayReopen || performance.now() + waitMs >= giveUpMs) {
         throw errorOf(failure, {
           isWrite: false,
           requestId: undefined,

@@ -7,6 +7,7 @@ import {
   errorOf,
   type Failure,
   failureOfCall,
+  isExpiredStream,
   isRetryable,
   noConnection,
   notSent,
@@ -76,6 +77,7 @@ export async function* watchTopology(
   for (;;) {
     const endpoint = await endpoints.connected(signal, last);
     let failure: Failure;
+    let hasDelivered = false;
     if (endpoint === 'given-up') failure = stopped(endpoints, signal, notSent);
     else if (endpoint === 'unreachable') failure = noConnection(await endpoints.problems());
     else {
@@ -85,6 +87,7 @@ export async function* watchTopology(
         call = attempts.call(signal);
         for await (const { topology } of endpoint.topology.watchTopology({}, call)) {
           failures = 0;
+          hasDelivered = true;
           yield topologyOf(topology);
         }
         failure = streamEnded(endpoint.address);
@@ -93,6 +96,10 @@ export async function* watchTopology(
           ? stopped(endpoints, signal, { isSent: true, endpoint: endpoint.address })
           : failureOfCall(error, call?.trailer, endpoint.address);
       }
+    }
+    if (isExpiredStream(failure, hasDelivered)) {
+      await pause(backoffMs(1, Math.random()), signal);
+      continue;
     }
     failures += 1;
     if (!isRetryable(failure) || failures >= options.attemptsMax) {

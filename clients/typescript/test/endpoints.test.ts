@@ -1,3 +1,6 @@
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import { createServer } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
 import { Endpoints } from '../src/endpoints.ts';
 
@@ -12,4 +15,19 @@ test('endpoints of nodes that have left are closed, and those that the client wa
   expect(endpoints.at('127.0.0.1:7401')).toBe(stays);
   expect(endpoints.at('127.0.0.1:7402')).not.toBe(leaves);
   expect(leaves?.connect()).toBe(false);
+});
+
+// The conformance suite checks that the certificate is still verified against the address.
+test('an IP address is never sent as the TLS server name, which Node 25 and later reject', async () => {
+  const { promise: serverName, resolve } = Promise.withResolvers<string>();
+  const server = createServer({ SNICallback: (name) => resolve(name) }).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const endpoints = new Endpoints([address], {});
+  onTestFinished(() => {
+    endpoints.close();
+    server.close();
+  });
+  endpoints.at(address).connect();
+  expect(await serverName).toBe('ip-address.invalid');
 });

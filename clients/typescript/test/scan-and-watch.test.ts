@@ -101,6 +101,20 @@ describe('a scan', () => {
       expect(await textsOf(clientOf([answers]).scan('b', { timeoutMs }))).toEqual(['a']);
   });
 
+  test('reopens with a fresh token when its token expires, and fails if that one is rejected', async () => {
+    const seen: (string | undefined)[] = [];
+    const scan = async function* (_: ScanRequest, context: CallContext): AsyncGenerator<ScanResponse> {
+      seen.push(context.metadata.get('authorization'));
+      if (seen.length < 3) yield page([`key ${seen.length}`], 'next');
+      refuse(context, Status.UNAUTHENTICATED, 'the token has expired', { safeToRetry: true });
+    };
+    const client = clientOf([await node({ scan })], { token: () => `token${seen.length}` });
+    const texts: string[] = [];
+    expect(await failureOf(textsOf(client.scan('b'), texts))).toMatchObject({ code: 'UNAUTHENTICATED' });
+    expect(texts).toEqual(['key 1', 'key 2']);
+    expect(seen).toEqual(['Bearer token0', 'Bearer token1', 'Bearer token2']);
+  });
+
   test('ends at its limit', async () => {
     const scan = async function* (): AsyncGenerator<ScanResponse> {
       yield page(['a', 'b'], 'behind b');

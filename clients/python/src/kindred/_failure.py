@@ -56,6 +56,9 @@ class Failure:
     closed: bool = False
     """The client was closed before this attempt: it was none."""
 
+    token_expired: bool = False
+    """A stream outlived the token that it was opened with."""
+
     @property
     def broken(self) -> bool:
         """Whether it was the connection that failed, and no node that answered."""
@@ -68,8 +71,12 @@ class Failure:
     @property
     def transient(self) -> bool:
         """Whether another attempt may succeed, and is safe (a write has a request id)."""
+        if self.token_expired:
+            return True
         if self.detail is not None:
-            return self.detail.safe_to_retry and self.detail.reason in _TRANSIENT
+            # UNAVAILABLE is transient even if this client doesn't know the reason.
+            unavailable = self.code is grpc.StatusCode.UNAVAILABLE
+            return self.detail.safe_to_retry and (unavailable or self.detail.reason in _TRANSIENT)
         return self.broken
 
     @property

@@ -16,10 +16,11 @@ import grpc
 
 from kindred import _wire
 from kindred._attempts import DELAY_MAX_S, FIRST_DELAY_S
+from kindred._failure import Failure
 from kindred._operations import EXACT, Operations
 from kindred._steps import Sleep, Steps
 from kindred.conditions import CompareResult, NotApplied
-from kindred.errors import ClientClosedError, InvalidRequestError, KindredError, Reason
+from kindred.errors import ClientClosedError, InvalidRequestError, KindredError, Outcome, Reason
 from kindred.v1 import types_pb2
 from kindred.values import Context, Found
 
@@ -57,7 +58,7 @@ def take(
     wait: timedelta | None,
     holder: str | None,
 ) -> Steps[Holding]:
-    """Waits until nobody else holds the lock, and takes it."""
+    """Waits until the lock is free and acquires it. Transient failures don't end the wait."""
     seconds = ttl.total_seconds()
     if seconds <= 0:
         raise InvalidRequestError(f"ttl is more than 0 seconds, not {seconds}")
@@ -65,26 +66,74 @@ def take(
     operations = _within(operations, seconds)
     holder = holder or f"{socket.gethostname()} {os.getpid()}"
     wait_until = None if wait is None else operations.clock() + wait.total_seconds()
+    acquisition = _Acquisition(operations, bucket, name, ttl, holder)
     for tries in itertools.count(1):
-        sent = operations.clock()
-        taken = yield from operations.put_if_absent(
-            bucket, name, holder, {"ttl": ttl, "return_current": True}
-        )
-        if not isinstance(taken, NotApplied):
-            holding = Holding(
-                operations, bucket, name, ttl, taken.context, taken.revision or 0, sent + seconds
-            )
-            # An answer that is repeated is old, and the lock may have been lost since.
-            if not taken.report.replayed or (yield from _touch(holding, operations)):
-                return holding
+        try:
+            result = yield from acquisition.attempt()
+        except KindredError as error:
+            if not _worth_waiting(error, first_try=tries == 1):
+                raise
+            failure = acquisition.unresolved or error
+        else:
+            if isinstance(result, Holding):
+                return result
+            failure = _held_by_other(name, result, tries)
         delay = operations.chance() * min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(tries, 10))
         if wait_until is not None:
             left = wait_until - operations.clock()
             if left <= 0:
-                raise _held_by_other(name, taken, tries)
+                raise failure
             delay = min(delay, left)
         yield Sleep(delay)
     raise AssertionError("it waits for ever")
+
+
+@dataclass(slots=True)
+class _Acquisition:
+    """The state of one call of `take`."""
+
+    operations: Operations
+    bucket: str
+    name: str
+    ttl: timedelta
+    holder: str
+    unresolved: KindredError | None = None
+    """The failure of a put that may have acquired the lock. Retrying with its request ID finds out."""
+
+    def attempt(self) -> Steps[Holding | CompareResult]:
+        operations, bucket, name, ttl = self.operations, self.bucket, self.name, self.ttl
+        request_id = self.unresolved.request_id if self.unresolved else None
+        until = operations.clock() + ttl.total_seconds()
+        try:
+            taken = yield from operations.put_if_absent(
+                bucket, name, self.holder, {"ttl": ttl, "return_current": True, "request_id": request_id}
+            )
+        except KindredError as error:
+            if error.reason is Reason.REQUEST_FORGOTTEN:
+                self.unresolved = None
+            elif error.outcome is Outcome.UNKNOWN:
+                self.unresolved = error
+            raise
+        if not isinstance(taken, NotApplied):
+            holding = Holding(operations, bucket, name, ttl, taken.context, taken.revision or 0, until)
+            # After a retry, the lease may have started with an earlier put, and may have ended since.
+            retried = taken.report.replayed or request_id is not None
+            if not retried or (yield from _touch(holding, operations)):
+                return holding
+        self.unresolved = None
+        return taken
+
+
+def _worth_waiting(error: KindredError, *, first_try: bool) -> bool:
+    """Whether a node restart, a leader change or an overload can cause this failure."""
+    if isinstance(error, ClientClosedError):
+        return False
+    # If the first try reaches no node, the address or the TLS settings are probably wrong.
+    if first_try and error.detail is None and error.outcome is Outcome.NOT_APPLIED:
+        return False
+    if error.code in (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.ABORTED):
+        return True
+    return Failure(error.code, error.message, error.detail).transient
 
 
 def keep(holding: Holding) -> Steps[None]:

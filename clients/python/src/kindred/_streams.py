@@ -6,6 +6,7 @@ import base64
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Any, Generic, TypeVar
 
 import grpc
@@ -39,6 +40,7 @@ class ResumedStream(ABC, Generic[R]):
         self._tried: list[int] = []
         self._endpoint = 0
         self._over = False
+        self._delivered = False
 
     @property
     def resume_token(self) -> str:
@@ -55,10 +57,12 @@ class ResumedStream(ABC, Generic[R]):
 
     def _begin(self) -> Any:
         self._endpoint = self._operations.endpoints.pick((), self._tried)
+        self._delivered = False
         return self._request
 
     def _items(self, message: Any) -> Iterable[R]:
         self._start()
+        self._delivered = True
         return self._items_of(message)
 
     @abstractmethod
@@ -71,6 +75,11 @@ class ResumedStream(ABC, Generic[R]):
         """Raises if the failure would come again, or nothing has come for as long as `timeout` allows."""
         operations = self._operations
         failure = failure or Failure(grpc.StatusCode.UNAVAILABLE, "the server ended the stream")
+        # A node ends a stream when its token expires. If the stream has delivered a message, the token was
+        # valid, so the stream is reopened with the current one. A token that is rejected before the first
+        # message is a permanent failure.
+        if self._delivered and failure.code is grpc.StatusCode.UNAUTHENTICATED:
+            failure = replace(failure, token_expired=True)
         if failure.broken:
             operations.endpoints.broke(self._endpoint)
         now = operations.clock()

@@ -245,3 +245,22 @@ async fn a_watch_tells_what_happens_and_goes_on() {
         Some(proto::watch_request::Target::Key(key)) if key.key == "a"
     ));
 }
+
+#[tokio::test]
+async fn a_stream_reopens_when_its_token_expires() {
+    let node = silent().await;
+    node.scans.answer(|request: &proto::ScanRequest| {
+        let expired = refused(Code::Unauthenticated, ErrorReason::Unspecified);
+        match &request.resume_token[..] {
+            b"" => vec![page("a", "behind a", false), expired],
+            b"behind a" => vec![page("b", "behind b", false), expired],
+            _ => vec![expired],
+        }
+    });
+    let mut results = client(&node).await.scan("b").keys();
+    assert_eq!(results.next().await.unwrap().unwrap(), "a");
+    assert_eq!(results.next().await.unwrap().unwrap(), "b");
+    let error = results.next().await.unwrap().unwrap_err();
+    assert_eq!(error.code(), Code::Unauthenticated);
+    assert_eq!(node.scans.asked().len(), 3);
+}

@@ -38,7 +38,8 @@ public final class KindredClientBuilder {
   private static final int MESSAGE_BYTES_MAX = 16 << 20;
 
   private static final int CONNECT_MILLIS_MAX = 2_000;
-  private static final long KEEPALIVE_SECONDS = 20;
+  private static final long KEEPALIVE_SECONDS = 10;
+  private static final long KEEPALIVE_TIMEOUT_SECONDS = 5;
   private static final AtomicInteger CLIENTS = new AtomicInteger();
 
   private final List<String> endpoints = new ArrayList<>();
@@ -267,7 +268,8 @@ public final class KindredClientBuilder {
             .disableRetry()
             .executor(callbacks)
             .maxInboundMessageSize(MESSAGE_BYTES_MAX)
-            .keepAliveTime(KEEPALIVE_SECONDS, TimeUnit.SECONDS);
+            .keepAliveTime(KEEPALIVE_SECONDS, TimeUnit.SECONDS)
+            .keepAliveTimeout(KEEPALIVE_TIMEOUT_SECONDS, TimeUnit.SECONDS);
     token.ifPresent(source -> channel.intercept(new BearerToken(source)));
     return channel.build();
   }

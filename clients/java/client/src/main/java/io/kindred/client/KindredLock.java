@@ -62,7 +62,7 @@ public final class KindredLock {
   }
 
   /**
-   * Says how long to wait for others. Default: for ever.
+   * Says how long to wait for others, including through node restarts. Default: forever.
    *
    * @param wait zero: tries once
    * @return this lock, but for that
@@ -120,6 +120,12 @@ public final class KindredLock {
     private final long beganNanos = System.nanoTime();
     private int tries;
 
+    /**
+     * The failure of a put that may have acquired the lock, or null. Retrying with its request ID
+     * finds out.
+     */
+    private KindredException unresolved;
+
     void attempt() {
       if (result.isDone()) {
         return;
@@ -130,21 +136,17 @@ public final class KindredLock {
       }
       tries++;
       long sentNanos = System.nanoTime();
+      AsyncConditionalWrites fresh =
+          client.when(Condition.absent()).returningCurrent().expiring(Expiry.after(ttl));
+      AsyncConditionalWrites write =
+          unresolved == null ? fresh : unresolved.requestId().map(fresh::named).orElse(fresh);
       // An answer that comes when the lock has expired is of no use.
       engine
-          .within(
-              ttl,
-              context,
-              () ->
-                  client
-                      .when(Condition.absent())
-                      .returningCurrent()
-                      .expiring(Expiry.after(ttl))
-                      .put(key, value))
+          .within(ttl, context, () -> write.put(key, value))
           .whenComplete(
               (taken, error) -> {
                 if (error != null) {
-                  result.completeExceptionally(HeldLock.cause(error));
+                  putFailed(HeldLock.cause(error));
                 } else if (taken instanceof ConditionalResult.Applied applied) {
                   taken(applied, sentNanos);
                 } else {
@@ -155,16 +157,16 @@ public final class KindredLock {
 
     private void taken(ConditionalResult.Applied applied, long sentNanos) {
       HeldLock lock = new HeldLock(client, engine, key, ttl, applied, sentNanos);
-      if (!applied.write().report().replayed()) {
+      if (!applied.write().report().replayed() && unresolved == null) {
         hold(lock);
         return;
       }
-      // The answer is old, and the lock may have been lost since.
+      // The lease may have started with an earlier put, and may have ended since.
       lock.touch(ttl)
           .whenComplete(
               (held, error) -> {
                 if (error != null) {
-                  result.completeExceptionally(HeldLock.cause(error));
+                  failed(HeldLock.cause(error));
                 } else if (held) {
                   hold(lock);
                 } else {
@@ -182,12 +184,56 @@ public final class KindredLock {
       }
     }
 
+    private void putFailed(Throwable error) {
+      if (error instanceof KindredException known) {
+        if (known.reason() == ErrorReason.REQUEST_FORGOTTEN) {
+          unresolved = null;
+        } else if (known.outcome() == WriteOutcome.UNKNOWN) {
+          unresolved = known;
+        }
+      }
+      failed(error);
+    }
+
+    private void failed(Throwable error) {
+      if (error instanceof KindredException known && isWorthWaiting(known)) {
+        retryOrFail(unresolved == null ? known : unresolved);
+      } else {
+        result.completeExceptionally(error);
+      }
+    }
+
+    /** Whether a node restart, a leader change or an overload can cause this failure. */
+    private boolean isWorthWaiting(KindredException error) {
+      if (context.isCancelled()) {
+        return false;
+      }
+      boolean fromNode = error.detail().isPresent();
+      // If the first try reaches no node, the address or the TLS settings are probably wrong.
+      if (tries == 1 && !fromNode && error.outcome() == WriteOutcome.NOT_APPLIED) {
+        return false;
+      }
+      return switch (error.code()) {
+        case UNAVAILABLE, DEADLINE_EXCEEDED, ABORTED, CANCELLED -> true;
+        case INTERNAL, UNKNOWN -> !fromNode && tries > 1;
+        default ->
+            error.reason() == ErrorReason.NODE_OVERLOADED
+                || error.reason() == ErrorReason.DISK_FULL;
+      };
+    }
+
     private void await(ConditionalResult taken) {
+      unresolved = null;
+      retryOrFail(heldByOther(taken));
+    }
+
+    /** Schedules the next attempt, or fails if the wait is over. */
+    private void retryOrFail(KindredException failure) {
       Duration wait = engine.raceBackoff(tries, BACKOFF_FIRST);
       if (patience.isPresent()) {
         Duration left = patience.get().minusNanos(System.nanoTime() - beganNanos);
         if (left.isNegative() || left.isZero()) {
-          result.completeExceptionally(heldByOther(taken));
+          result.completeExceptionally(failure);
           return;
         }
         wait = wait.compareTo(left) < 0 ? wait : left;

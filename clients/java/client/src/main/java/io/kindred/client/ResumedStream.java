@@ -31,6 +31,9 @@ final class ResumedStream<R> {
 
   private Endpoint endpoint;
 
+  /** Whether the current call has delivered a message. */
+  private boolean delivered;
+
   /** Since the last message. Null: nothing has failed. */
   private Attempts attempts;
 
@@ -53,6 +56,7 @@ final class ResumedStream<R> {
         }
         if (messages.hasNext()) {
           attempts = null;
+          delivered = true;
           return Optional.of(messages.next());
         }
         failed(Status.UNAVAILABLE.withDescription("the server ended the stream"), new Metadata());
@@ -69,6 +73,7 @@ final class ResumedStream<R> {
   }
 
   private void begin() {
+    delivered = false;
     try {
       endpoint = engine.choose(Optional.empty(), endpoint);
     } catch (StatusRuntimeException e) {
@@ -100,7 +105,13 @@ final class ResumedStream<R> {
       throw made.cancelled(true, endpoint.address());
     }
     AttemptFailure failure = AttemptFailure.ofCall(status, trailers, true, endpoint.address());
-    Duration wait = made.failed(failure).orElseThrow(() -> made.exception(failure));
+    // A node ends a stream when its token expires. If the stream has delivered a message, the token
+    // was valid, so the stream is reopened with the current one. A token that is rejected before
+    // the first message is a permanent failure.
+    boolean tokenExpired = delivered && status.getCode() == Status.Code.UNAUTHENTICATED;
+    Duration wait =
+        made.failed(tokenExpired ? failure.asUnavailable() : failure)
+            .orElseThrow(() -> made.exception(failure));
     try {
       TimeUnit.NANOSECONDS.sleep(wait.toNanos());
     } catch (InterruptedException e) {

@@ -55,7 +55,9 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
   private static boolean isTransient(AttemptFailure failure, boolean repeatable) {
     if (failure.detail().isPresent()) {
       ErrorDetail detail = failure.detail().get();
-      return detail.safeToRetry() && TRANSIENT.contains(detail.reason());
+      // UNAVAILABLE is transient even if this client doesn't know the reason.
+      return detail.safeToRetry()
+          && (failure.code() == Status.Code.UNAVAILABLE || TRANSIENT.contains(detail.reason()));
     }
     if (!repeatable && failure.sent()) {
       return false;

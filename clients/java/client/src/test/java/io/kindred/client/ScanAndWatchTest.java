@@ -88,6 +88,22 @@ class ScanAndWatchTest {
   }
 
   @Test
+  void aStreamReopensWhenItsTokenExpires() {
+    node.onScan =
+        (request, answers) -> {
+          if (node.scans.size() < 3) {
+            answers.onNext(page("a", "next", false));
+          }
+          answers.onError(
+              failure(
+                  Status.Code.UNAUTHENTICATED, io.kindred.v1.ErrorReason.ERROR_REASON_UNSPECIFIED));
+        };
+    KindredException error = assertThrows(KindredException.class, () -> texts(client.scan(ALL)));
+    assertEquals(Status.Code.UNAUTHENTICATED, error.code());
+    assertEquals(3, node.scans.size());
+  }
+
+  @Test
   void aScanGoesOnBehindWhatHasCome() {
     node.onScan =
         (request, answers) -> {
