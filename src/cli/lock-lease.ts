@@ -19,10 +19,12 @@ import { CallFailure } from './failure.ts';
 const TOUCH_AFTER = 0.3;
 /** A touch may take this part of the time, and so may the end of the command. */
 export const GRACE = 0.1;
+/** Node fires a timer of more than 24.8 days immediately, so a very long lease is renewed earlier than it needs to be. */
+const WAIT_MS_MAX = 86_400_000;
 
 /** Waits. False if `signal` was aborted first. */
 function isOver(waitMs: number, signal: AbortSignal): Promise<boolean> {
-  return after(Math.max(0, waitMs), true, { signal }).catch(() => false);
+  return after(Math.min(Math.max(0, waitMs), WAIT_MS_MAX), true, { signal }).catch(() => false);
 }
 
 /** What became of a write by the holder. `refused`: somebody else has written the key. `failed`: nobody knows. */
@@ -50,7 +52,8 @@ export class Lock {
     this.ttlMs = ttlMs;
     this.#client = client;
     const { endpoints, tls, token } = client;
-    this.#touches = new ClusterClient(endpoints, { timeoutMs: Math.floor(ttlMs * GRACE), tls, token });
+    const timeoutMs = Math.min(Math.floor(ttlMs * GRACE), WAIT_MS_MAX / 2);
+    this.#touches = new ClusterClient(endpoints, { timeoutMs, tls, token });
     this.#key = key;
   }
 

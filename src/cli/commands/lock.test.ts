@@ -80,6 +80,12 @@ test('a time that is no multiple of ten milliseconds is prolonged like any other
   expect(node.asked.touches.length).toBeGreaterThan(0);
 });
 
+test('a lease that is longer than any timer is not lost', async () => {
+  node.answers.put = taken;
+  expect(await run(['lock', 'a', '--ttl', '100d', ...program('')])).toMatchObject({ code: 0, err: '' });
+  expect(node.asked.touches).toEqual([]);
+});
+
 test('so is what it has started, though it does not want to', async () => {
   node.answers.put = taken;
   const folder = mkdtempSync(join(tmpdir(), 'kindred-lock-'));
