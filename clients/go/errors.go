@@ -329,8 +329,12 @@ func (f failure) worthRetrying(ended bool) bool {
 		return true
 	}
 	if f.detail != nil {
-		// UNAVAILABLE is transient even if this client doesn't know the reason.
-		return f.detail.GetSafeToRetry() && (f.code == codes.Unavailable || Reason(f.detail.GetReason()).transient())
+		reason := f.detail.GetReason()
+		if _, known := kindredv1.ErrorReason_name[int32(reason)]; !known || Reason(reason) == ReasonUnspecified {
+			// The reason is missing, or newer than this client, so the code decides.
+			return f.detail.GetSafeToRetry() && f.code == codes.Unavailable
+		}
+		return f.detail.GetSafeToRetry() && Reason(reason).transient()
 	}
 	switch f.code {
 	case codes.Unavailable, codes.Canceled, codes.Internal, codes.Unknown:

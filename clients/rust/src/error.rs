@@ -306,11 +306,11 @@ impl Error {
             _ => Outcome::Unknown,
         };
         let transient = match &detail {
-            // UNAVAILABLE is transient even if this client doesn't know the reason.
-            Some(detail) => {
-                detail.safe_to_retry
-                    && (code == Code::Unavailable || status::is_transient(detail.reason()))
+            // The reason is missing, or newer than this client, so the code decides.
+            Some(detail) if detail.reason() == ErrorReason::Unspecified => {
+                detail.safe_to_retry && code == Code::Unavailable
             }
+            Some(detail) => detail.safe_to_retry && status::is_transient(detail.reason()),
             None => code == Code::Unavailable,
         };
         Self(Box::new(Inner {

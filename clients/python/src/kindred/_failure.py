@@ -74,9 +74,10 @@ class Failure:
         if self.token_expired:
             return True
         if self.detail is not None:
-            # UNAVAILABLE is transient even if this client doesn't know the reason.
-            unavailable = self.code is grpc.StatusCode.UNAVAILABLE
-            return self.detail.safe_to_retry and (unavailable or self.detail.reason in _TRANSIENT)
+            if self.detail.reason is Reason.UNSPECIFIED:
+                # The reason is missing, or newer than this client, so the code decides.
+                return self.detail.safe_to_retry and self.code is grpc.StatusCode.UNAVAILABLE
+            return self.detail.safe_to_retry and self.detail.reason in _TRANSIENT
         return self.broken
 
     @property

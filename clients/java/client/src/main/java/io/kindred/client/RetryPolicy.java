@@ -55,9 +55,11 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
   private static boolean isTransient(AttemptFailure failure, boolean repeatable) {
     if (failure.detail().isPresent()) {
       ErrorDetail detail = failure.detail().get();
-      // UNAVAILABLE is transient even if this client doesn't know the reason.
-      return detail.safeToRetry()
-          && (failure.code() == Status.Code.UNAVAILABLE || TRANSIENT.contains(detail.reason()));
+      if (detail.reason() == ErrorReason.UNSPECIFIED) {
+        // The reason is missing, or newer than this client, so the code decides.
+        return detail.safeToRetry() && failure.code() == Status.Code.UNAVAILABLE;
+      }
+      return detail.safeToRetry() && TRANSIENT.contains(detail.reason());
     }
     if (!repeatable && failure.sent()) {
       return false;
