@@ -10,7 +10,7 @@ import type { Terminal } from './terminal.ts';
 
 /** Where the command finds its fencing token. */
 const TOKEN_VARIABLE = 'KINDRED_LOCK_TOKEN';
-/** What shells answer for a command that they cannot run, or cannot find. */
+/** The exit codes that shells use for a command that they can't run or can't find. */
 const NOT_RUN_EXIT = 126;
 const NOT_FOUND_EXIT = 127;
 /** Background processes that exit this soon after the command aren't worth a message. */

@@ -27,7 +27,7 @@ function isOver(waitMs: number, signal: AbortSignal): Promise<boolean> {
   return after(Math.min(Math.max(0, waitMs), WAIT_MS_MAX), true, { signal }).catch(() => false);
 }
 
-/** What became of a write by the holder. `refused`: somebody else has written the key. `failed`: nobody knows. */
+/** The outcome of a write by the holder. `refused` means that another client has written the key, and `failed` that the outcome is unknown. */
 type HolderWrite = 'done' | 'refused' | 'failed';
 
 /** A lock of this process. It is kept by this process's clock alone. */
@@ -51,7 +51,7 @@ export class Lock {
   constructor(client: ClusterClient, key: Key, ttlMs: number) {
     this.ttlMs = ttlMs;
     this.#client = client;
-    const { endpoints, tls, token } = client;
+    const { endpoints, tls, tokenSource: token } = client;
     const timeoutMs = Math.min(Math.floor(ttlMs * GRACE), WAIT_MS_MAX / 2);
     this.#touches = new ClusterClient(endpoints, { timeoutMs, tls, token });
     this.#key = key;
@@ -61,7 +61,7 @@ export class Lock {
     this.#touches.close();
   }
 
-  /** Takes the lock, or answers who holds it. Throws CallFailure. */
+  /** Acquires the lock, or returns the name of its holder. Throws CallFailure. */
   async take(): Promise<string | undefined> {
     const request = PutRequest.create({
       key: this.#key,
@@ -90,7 +90,7 @@ export class Lock {
     this.token = answer.revision ?? 0;
     this.#context = answer.context;
     this.#heldSinceMs = sentMs;
-    // An answer that was sent again, or that took long, may come after the lock has already ended.
+    // A replayed or slow response can arrive after the lease has ended.
     const isOld = isRetry || answer.report?.replayed === true;
     if (!isOld && performance.now() < sentMs + this.ttlMs * TOUCH_AFTER) return undefined;
     const touched = await this.#touch();
