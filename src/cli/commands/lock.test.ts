@@ -64,7 +64,7 @@ test('it waits for others, and says who holds the lock when it gives up', async 
 test('the command is stopped when the lock is lost', async () => {
   node.answers.put = taken;
   node.answers.touch = () => ({ applied: false });
-  const { code, err } = await run(['lock', 'reports', '--ttl', '1s', ...endless]);
+  const { code, err } = await run(['lock', 'reports', '--ttl', '4s', ...endless]);
   expect(code).toBe(143);
   expect(err).toContain('the lock is lost, so');
   expect(node.asked.deletes).toEqual([]);
@@ -73,10 +73,12 @@ test('the command is stopped when the lock is lost', async () => {
 test('a time that is no multiple of ten milliseconds is prolonged like any other', async () => {
   node.answers.put = taken;
   node.answers.touch = () => ({ applied: true });
-  expect(await run(['lock', 'a', '--ttl', '1234ms', ...program('setTimeout(() => {}, 700)')])).toMatchObject({
-    code: 0,
-    err: '',
-  });
+  expect(await run(['lock', 'a', '--ttl', '5234ms', ...program('setTimeout(() => {}, 2000)')])).toMatchObject(
+    {
+      code: 0,
+      err: '',
+    },
+  );
   expect(node.asked.touches.length).toBeGreaterThan(0);
 });
 
@@ -107,10 +109,10 @@ test('and before others can have it, when no node prolongs it', async () => {
     throw new ServerError(Code.UNAVAILABLE, 'this node cannot');
   };
   const begunMs = performance.now();
-  const { code } = await run(['lock', 'reports', '--ttl', '1500ms', ...endless]);
+  const { code } = await run(['lock', 'reports', '--ttl', '4s', ...endless]);
   expect(code).toBe(143);
   expect(node.asked.touches.length).toBeGreaterThan(1);
-  expect(performance.now() - begunMs).toBeGreaterThan(1000);
+  expect(performance.now() - begunMs).toBeGreaterThan(3000);
 });
 
 test('a command that ends well after the lock was lost has failed', async () => {
