@@ -96,7 +96,7 @@ export function clusterService({ administration, carried, layout }: ClusterDepen
       async exportConfiguration(_request: object, _call: Call) {
         return {
           configuration: configurationText(layout.map),
-          revisionFloor: revisionFloor(layout.map.roundsFrom),
+          recentRevision: administration.recentRevision(),
         };
       },
     },

@@ -1,7 +1,7 @@
 /** Advances the revisions of linearizable keys past those of imported records. */
 
 import type { ClusterMap } from '../core/layout/cluster-map.ts';
-import { revisionFloor } from '../core/linearizable/revision-floor.ts';
+import { restorableRevisionMax, revisionFloor } from '../core/linearizable/revision-floor.ts';
 import type { Administration, DecidedMap } from '../reconfiguration/administration.ts';
 import { accepted } from './accepted-change.ts';
 
@@ -18,8 +18,9 @@ export class RevisionAdvance {
     this.#layout = layout;
   }
 
-  /** Resolves when all later revisions are greater than `revision`. Concurrent records share one map change. Rejects with OperationError. */
-  async pass(revision: number): Promise<void> {
+  /** Resolves when all later revisions are greater than `imported`. Concurrent records share one map change. Rejects with OperationError. */
+  async pass(imported: number): Promise<void> {
+    const revision = Math.min(imported, restorableRevisionMax);
     while (revision > revisionFloor(this.#layout.map.roundsFrom)) {
       this.#advancing ??= accepted(this.#administration.advanceRevisions(revision)).finally(() => {
         this.#advancing = undefined;

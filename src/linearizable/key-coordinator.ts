@@ -170,8 +170,9 @@ export class KeyCoordinator implements KeyOperations {
     const key = this.keyOf(operation.recordKey, operation.bucket.replication);
     const read = await readQuorum(this.#deps, key, operation.seenRevision);
     if (read === undefined) return undefined;
-    // A caller that passes a revision has asked the leader already.
-    if (operation.seenRevision === undefined && this.#mayHaveExpired(key, read.state)) return undefined;
+    // These reads only look up a request id, and their caller has asked the leader already.
+    const isLookup = operation.seenRevision !== undefined || operation.isRepaired === true;
+    if (!isLookup && this.#mayHaveExpired(key, read.state)) return undefined;
     return { kind: 'unchanged', state: read.state, report: this.#reportOf(read.acked) };
   }
 

@@ -103,6 +103,7 @@ export function wireReconfiguration(
     greetingOf: (node): Hello | undefined => (peers.isUp(node) ? peers.link(node).peer : undefined),
     answers: async (node) => (await askFor(node, answerTimeoutMs)) !== undefined,
     lastStoreOf: (node) => replica.judged.log.lastStoreOf(node),
+    highestRound: () => replica.store.promises.highestRound,
     waiting: () => waitingNodes.list,
     plans: {
       publish: (plan) => peers.gossip.state.set(planEntry, plan),

@@ -43,6 +43,8 @@ export interface Administration {
   /** The bucket is gone for good. Its name becomes free when all members have dropped what they hold of it. */
   deleteBucket(name: string): Promise<DecidedMap | Refusal>;
   updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Refusal>;
+  /** A revision above all that the partitions of this node have issued. */
+  recentRevision(): number;
   /** Makes all later revisions of linearizable keys greater than `revision`. */
   advanceRevisions(revision: number): Promise<DecidedMap | Refusal>;
   /** Changes who may do what. `keepsAdministering`: see core/access/map-with-access.ts. */

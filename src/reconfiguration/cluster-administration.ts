@@ -19,6 +19,7 @@ import { abortChange, beginChange, type MapDraft, nextStepOf } from '../core/lay
 import { type ClusterMap, type MapMember, membersOf } from '../core/layout/cluster-map.ts';
 import { formatOfMap } from '../core/layout/map-format.ts';
 import { clusterRecoveryAdvice } from '../core/layout/recovery-advice.ts';
+import { revisionFloor } from '../core/linearizable/revision-floor.ts';
 import type { ChangeProgress, Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import { newestFormatOf } from '../peer-link/compatibility.ts';
@@ -45,6 +46,8 @@ export interface AdministrationDependencies {
   readonly identity: { readonly format: number; readonly replicaId: number };
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'locatedMap' | 'hash64'>;
   readonly wallMicros: () => number;
+  /** The highest ballot that this node has promised for linearizable keys. */
+  readonly highestRound: () => number;
   readonly next: NextMap;
   readonly reports: MemberReports;
   readonly observer: ChangeObserver;
@@ -183,7 +186,12 @@ export class ClusterAdministration implements Administration {
   }
 
   deleteBucket(name: string): Promise<DecidedMap | Refusal> {
-    return this.#changeMap((map) => deleteBucket(map, name, this.#deps.wallMicros()));
+    return this.#changeMap((map) => deleteBucket(map, name, this.recentRevision(), this.#deps.wallMicros()));
+  }
+
+  recentRevision(): number {
+    const { layout, highestRound } = this.#deps;
+    return revisionFloor(Math.max(layout.map.roundsFrom ?? 0, highestRound()));
   }
 
   advanceRevisions(revision: number): Promise<DecidedMap | Refusal> {

@@ -35,6 +35,8 @@ export interface ReconfigurationDependencies
   readonly lastStoreOf: (node: NodeId) => number | undefined;
   /** Nodes that wait to be added, as they describe themselves. */
   readonly waiting: () => readonly MapMember[];
+  /** The highest ballot that this node has promised for linearizable keys. */
+  readonly highestRound: () => number;
   readonly plans: PlanBoard;
   /** This node's disk has failed, or there is a bug. */
   readonly onError: (error: unknown) => void;

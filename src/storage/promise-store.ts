@@ -73,6 +73,13 @@ export class PromiseStore {
     return this.#held.get(place)?.promise ?? noPromise;
   }
 
+  /** The highest ballot that this store has promised in any partition. */
+  get highestRound(): number {
+    let highest = 0;
+    for (const { promise } of this.#held.values()) highest = Math.max(highest, promise.round);
+    return highest;
+  }
+
   /** Resolves when the newest promise is on stable storage. `undefined`: it already is. Rejects with EngineError. */
   storing(place: KeyPartition): Promise<void> | undefined {
     return this.#held.get(place)?.storing;

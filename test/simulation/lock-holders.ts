@@ -31,9 +31,17 @@ export class LockHolders {
 
   async stop(): Promise<void> {
     const { time } = this.#deps;
+    if (this.#running === 0) return;
+    // Restarts and failovers may delay an expiry, but the faults are over now.
+    const { tenures } = this.#history;
+    const before = tenures.length;
+    await time.until(
+      () => tenures.length > before,
+      time.nowMs + stoppedWithinMs,
+      'the lock is acquired again',
+    );
     this.#isStopped = true;
-    if (this.#running > 0)
-      await time.until(() => this.#running === 0, time.nowMs + stoppedWithinMs, 'all lock holders stop');
+    await time.until(() => this.#running === 0, time.nowMs + stoppedWithinMs, 'all lock holders stop');
   }
 
   end(): readonly Violation[] {

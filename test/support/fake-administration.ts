@@ -157,9 +157,13 @@ export class FakeAdministration implements Administration {
   }
 
   async deleteBucket(name: string): Promise<DecidedMap | Refusal> {
-    const deleted = deleteBucket(this.layout.map, name, 0);
+    const deleted = deleteBucket(this.layout.map, name, 0, 0);
     if (deleted.kind === 'changed') this.layout.adopt({ ...deleted.map, deciders: [] });
     return deleted.kind === 'refused' ? deleted : { kind: 'decided', map: this.layout.map };
+  }
+
+  recentRevision(): number {
+    return 0;
   }
 
   async advanceRevisions(): Promise<DecidedMap | Refusal> {

@@ -74,6 +74,7 @@ export class ReconfiguringCluster {
     await this.settle();
     const identity = await opening;
     const reconfiguration = new Reconfiguration({
+      highestRound: () => 0,
       env: this.env,
       layout,
       identity,

@@ -41,7 +41,7 @@ export interface BackupManifest {
   /** The number of the cluster map that had these buckets, or of a newer one. */
   readonly mapNumber?: number;
   /** A restore advances the revisions of linearizable keys past this one. Backups of release 0.2.0 lack it. */
-  readonly revisionFloor?: number;
+  readonly recentRevision?: number;
   /** Roles, identities and quotas, without tokens. `null`: whoever made the backup may not see them. */
   readonly access: unknown;
   readonly buckets: readonly BackupBucket[];

@@ -37,12 +37,12 @@ export async function openBackup(
   note: (text: string) => void,
 ): Promise<BackupManifest> {
   const found = await readManifest(directory);
-  const { text, mapNumber, revisionFloor } = await client.read(async (node) => {
+  const { text, mapNumber, recentRevision } = await client.read(async (node) => {
     const exported = await node.call(ClusterServiceDefinition, 'exportConfiguration', {});
-    const { configuration, revisionFloor = 0 } = exported;
+    const { configuration, recentRevision = 0 } = exported;
     // Asked behind that, so that no bucket is newer than the map with this number.
     const { topology } = await node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false });
-    return { text: configuration, revisionFloor, mapNumber: topology?.epoch ?? 0 };
+    return { text: configuration, recentRevision, mapNumber: topology?.epoch ?? 0 };
   });
   const configuration = JSON.parse(text) as BackupManifest['configuration'] & { cluster: { id: string } };
   const cluster = configuration.cluster.id;
@@ -72,7 +72,7 @@ export async function openBackup(
     finished: null,
     configuration,
     mapNumber,
-    revisionFloor,
+    recentRevision,
     access: (await accessOf(client)) ?? found?.access ?? null,
     buckets,
   };

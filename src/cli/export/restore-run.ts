@@ -61,7 +61,7 @@ export async function createBucket(client: ClusterClient, { name, settings }: Pl
  */
 export async function advanceRevisions(
   client: ClusterClient,
-  { revisionFloor: minRevision = 0 }: BackupManifest,
+  { recentRevision: minRevision = 0 }: BackupManifest,
   bucket: string,
 ): Promise<boolean> {
   try {

@@ -6,7 +6,7 @@
  */
 
 import { grouped } from '../coordinator/failure.ts';
-import { ballotBound, restorableRevisionMax, revisionFloor } from '../linearizable/revision-floor.ts';
+import { ballotBound } from '../linearizable/revision-floor.ts';
 import type { Bucket } from './bucket.ts';
 import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
 import type { Arrangement, ClusterMap } from './cluster-map.ts';
@@ -91,7 +91,12 @@ export function changeBucket(
 }
 
 /** The bucket is gone at once, and its name is free when no member holds anything of it: see `deleted-buckets.ts`. */
-export function deleteBucket(map: ClusterMap, name: string, nowMicros: number): BucketChange {
+export function deleteBucket(
+  map: ClusterMap,
+  name: string,
+  recentRevision: number,
+  nowMicros: number,
+): BucketChange {
   if (name === 'default') return refused('request', 'every cluster has the bucket default');
   const deleted = map.present.buckets.find((bucket) => bucket.name === name);
   if (deleted === undefined) return refused('request', `there is no bucket ${name}`);
@@ -101,15 +106,12 @@ export function deleteBucket(map: ClusterMap, name: string, nowMicros: number): 
   const draft = { ...changed.map, deleted: [...others, { name, by: changed.map.number, isGone: false }] };
   if (deleted.conflictPolicy !== 'linearizable') return { kind: 'changed', map: draft };
   // A new bucket with this name must not accept or issue the revisions of the deleted one.
-  const { roundsFrom = 0 } = map;
-  const bound = ballotBound(revisionFloor(roundsFrom), nowMicros);
-  return { kind: 'changed', map: { ...draft, roundsFrom: Math.max(roundsFrom, bound) } };
+  const roundsFrom = Math.max(map.roundsFrom ?? 0, ballotBound(recentRevision, nowMicros));
+  return { kind: 'changed', map: { ...draft, roundsFrom } };
 }
 
 /** The map under which all new revisions of linearizable keys are greater than `revision`. See `revision-floor.ts`. */
 export function advanceRevisions(map: ClusterMap, revision: number, nowMicros: number): BucketChange {
-  if (revision > restorableRevisionMax)
-    return refused('request', `revision ${revision} is too large: the limit is ${restorableRevisionMax}`);
   const roundsFrom = ballotBound(revision, nowMicros);
   if (roundsFrom <= (map.roundsFrom ?? 0)) return { kind: 'unchanged' };
   const changed = withBuckets(map, (buckets) => buckets);

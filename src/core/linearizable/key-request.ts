@@ -2,6 +2,7 @@
 
 import type { AgreedRecord } from './agreed-record.ts';
 import { findRequest, type RequestMark, withRequest } from './applied-requests.ts';
+import { isRevisionFloor } from './revision-floor.ts';
 
 /** What must be true for a write to happen. */
 export type Condition =
@@ -111,6 +112,8 @@ function holds(condition: Condition, { stamp, revision, value }: AgreedRecord): 
       return value !== undefined;
     case 'revision':
       if (condition.hasValue === true && value === undefined) return false;
+      // Revision 0 means that the key was never written, and a restore does not change that.
+      if (stamp === 0 && condition.revision === 0) return isRevisionFloor(revision);
       // Of a key without a record only the floor is known, and not every owner has to know the same one.
       return stamp === 0 ? condition.revision >= revision : condition.revision === revision;
     case 'value':

@@ -7,7 +7,7 @@
  * wall clock, which advances faster than leaders change.
  */
 
-import { roundMax, roundOf, stampOf } from './stamp.ts';
+import { roundMax, roundOf, stampOf, stampsPerRound } from './stamp.ts';
 
 /**
  * The clock-based bound is the number of minutes since January 1, 2026. All releases must agree on it. Release 0.2.0 rejects
@@ -26,11 +26,16 @@ export function revisionFloor(roundsFrom: number | undefined): number {
   return roundsFrom ? stampOf(roundsFrom + 1, 0) : 0;
 }
 
+/** Whether a revision comes from `revisionFloor`. The revisions of writes never start a ballot's range. */
+export function isRevisionFloor(revision: number): boolean {
+  return revision % stampsPerRound === 0;
+}
+
 /** The lower bound for ballots that leaves `revision` behind, and all revisions that probably followed it. */
 export function ballotBound(revision: number, nowMicros: number): number {
   const byClock = Math.min(clockBoundMax, Math.floor((nowMicros - originMicros) / microsPerBallot));
   return Math.min(boundMax, Math.max(byClock, roundOf(revision) + ballotMargin));
 }
 
-/** No restore can advance revisions past this one. */
+/** No restore advances revisions past this one. A backup with a greater revision is still restored. */
 export const restorableRevisionMax: number = revisionFloor(boundMax) - 1;

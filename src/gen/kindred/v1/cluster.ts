@@ -479,8 +479,8 @@ export interface ExportConfigurationRequest {
 export interface ExportConfigurationResponse {
   /** The sections `cluster`, `members` and `buckets` of a configuration file, as JSON, which is YAML, too. */
   configuration: string;
-  /** Every revision that the cluster issues now is greater than this one. Keep it with a backup, and pass it to AdvanceRevisions. */
-  revisionFloor?: number | undefined;
+  /** A revision above all that the partitions of this node have issued. Keep it with a backup, and pass it to AdvanceRevisions. */
+  recentRevision?: number | undefined;
 }
 
 /** Asks the cluster to skip the revisions that another cluster has used. */
@@ -488,7 +488,7 @@ export interface AdvanceRevisionsRequest {
   /** The bucket that you are about to restore. It does not have to exist yet. Default: the bucket "default". */
   bucket: string;
   /**
-   * The greatest revision that you know of, such as ExportConfigurationResponse.revision_floor of the other cluster. The cluster adds a margin, and
+   * The greatest revision that you know of, such as ExportConfigurationResponse.recent_revision of the other cluster. The cluster adds a margin, and
    * also applies a lower bound that grows with the current time. Default: 0, only that lower bound.
    */
   minRevision: number;
@@ -496,7 +496,7 @@ export interface AdvanceRevisionsRequest {
 
 /** Reports where revisions continue. */
 export interface AdvanceRevisionsResponse {
-  /** Every later revision is greater than this one. */
+  /** Every later revision is greater than this one. It stops at about 3.9e15, even if `min_revision` is greater. */
   revisionFloor: number;
 }
 
@@ -3514,7 +3514,7 @@ export const ExportConfigurationRequest: MessageFns<ExportConfigurationRequest> 
 };
 
 function createBaseExportConfigurationResponse(): ExportConfigurationResponse {
-  return { configuration: "", revisionFloor: undefined };
+  return { configuration: "", recentRevision: undefined };
 }
 
 export const ExportConfigurationResponse: MessageFns<ExportConfigurationResponse> = {
@@ -3522,8 +3522,8 @@ export const ExportConfigurationResponse: MessageFns<ExportConfigurationResponse
     if (message.configuration !== "") {
       writer.uint32(10).string(message.configuration);
     }
-    if (message.revisionFloor !== undefined) {
-      writer.uint32(16).uint64(message.revisionFloor);
+    if (message.recentRevision !== undefined) {
+      writer.uint32(16).uint64(message.recentRevision);
     }
     return writer;
   },
@@ -3554,7 +3554,7 @@ export const ExportConfigurationResponse: MessageFns<ExportConfigurationResponse
               break;
             }
 
-            message.revisionFloor = longToNumber(reader.uint64());
+            message.recentRevision = longToNumber(reader.uint64());
             continue;
           }
         }
@@ -3572,10 +3572,10 @@ export const ExportConfigurationResponse: MessageFns<ExportConfigurationResponse
   fromJSON(object: any): ExportConfigurationResponse {
     return {
       configuration: isSet(object.configuration) ? globalThis.String(object.configuration) : "",
-      revisionFloor: isSet(object.revisionFloor)
-        ? globalThis.Number(object.revisionFloor)
-        : isSet(object.revision_floor)
-        ? globalThis.Number(object.revision_floor)
+      recentRevision: isSet(object.recentRevision)
+        ? globalThis.Number(object.recentRevision)
+        : isSet(object.recent_revision)
+        ? globalThis.Number(object.recent_revision)
         : undefined,
     };
   },
@@ -3585,8 +3585,8 @@ export const ExportConfigurationResponse: MessageFns<ExportConfigurationResponse
     if (message.configuration !== "") {
       obj.configuration = message.configuration;
     }
-    if (message.revisionFloor !== undefined) {
-      obj.revisionFloor = Math.round(message.revisionFloor);
+    if (message.recentRevision !== undefined) {
+      obj.recentRevision = Math.round(message.recentRevision);
     }
     return obj;
   },
@@ -3597,7 +3597,7 @@ export const ExportConfigurationResponse: MessageFns<ExportConfigurationResponse
   fromPartial(object: DeepPartial<ExportConfigurationResponse>): ExportConfigurationResponse {
     const message = createBaseExportConfigurationResponse();
     message.configuration = object.configuration ?? "";
-    message.revisionFloor = object.revisionFloor ?? undefined;
+    message.recentRevision = object.recentRevision ?? undefined;
     return message;
   },
 };
