@@ -1,5 +1,5 @@
 /**
- * Which folder may import which. `docs/architecture.md` draws it; this file makes it true:
+ * Which folder may import which. `docs/internals/architecture.md` draws it; this file makes it true:
  *
  *   main -> cli -> node -> api -> {coordinator, linearizable, replica, membership, repair, reconfiguration, scan} -> {storage, peer-link} -> env -> core
  *

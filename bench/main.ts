@@ -292,7 +292,7 @@ common(
   program
     .command('report')
     .description(
-      'compare, peers, latency, ycsb and matrix in a given time, then docs/performance.md and its plots',
+      'compare, peers, latency, ycsb and matrix in a given time, then docs/reference/performance.md and its plots',
     ),
 )
   .option('--minutes <count>', 'how long all may take', count(600), 15)

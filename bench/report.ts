@@ -1,5 +1,5 @@
 /**
- * `bench report`: runs what fits into the given time, and writes `docs/performance.md`, its plots and its page of long tables from the
+ * `bench report`: runs what fits into the given time, and writes `docs/reference/performance.md`, its plots and its page of long tables from the
  * newest results of every command, also of those that take long and were run apart (sizes, overload, scale, nodes, cassandra).
  */
 

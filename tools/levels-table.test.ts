@@ -1,10 +1,10 @@
-/** The table of levels in docs/consistency.md says what the code does. */
+/** The table of levels in docs/concepts/consistency.md says what the code does. */
 
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { answersNeeded, type ConsistencyLevel } from '../src/core/coordinator/consistency-level.ts';
 
-const page = readFileSync(new URL('../docs/consistency.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../docs/concepts/consistency.md', import.meta.url), 'utf8');
 const table = page.slice(page.indexOf('## Levels'), page.indexOf('## Siblings'));
 
 const levels: readonly ConsistencyLevel[] = [

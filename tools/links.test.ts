@@ -13,7 +13,7 @@ const pages = globSync(
 
 test('there are pages', () => {
   expect(pages).toContain('README.md');
-  expect(pages).toContain(join('docs', 'architecture.md'));
+  expect(pages).toContain(join('docs', 'glossary.md'));
 });
 
 test.each(pages)('%s', (page) => {

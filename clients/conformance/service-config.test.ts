@@ -1,4 +1,4 @@
-/** The service configurations that docs/clients/protocol.md offers, in gRPC libraries of two languages that retry by themselves. */
+/** The service configurations that docs/develop/grpc.md offers, in gRPC libraries of two languages that retry by themselves. */
 
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -9,8 +9,8 @@ import { KeyValueServiceDefinition, PutRequest } from '../../src/gen/kindred/v1/
 import { root, runCommand } from '../../tools/command.ts';
 import { ScriptedNode } from './scripted-node.ts';
 
-const reads = join(root, 'docs/clients/service-config-reads.json');
-const requestIds = join(root, 'docs/clients/service-config-request-ids.json');
+const reads = join(root, 'docs/develop/service-config-reads.json');
+const requestIds = join(root, 'docs/develop/service-config-request-ids.json');
 const python = join(root, 'clients/python/.venv/bin/python');
 const probe = join(import.meta.dirname, 'service_config_probe.py');
 

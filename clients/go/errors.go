@@ -13,7 +13,7 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// Reasons to match with [errors.Is]. What to do about each is in docs/errors.md of Kindred.
+// Reasons to match with [errors.Is]. What to do about each is in docs/reference/errors.md of Kindred.
 var (
 	// ErrNotEnoughReplicas: too few replicas are up for the level. Nothing was written.
 	ErrNotEnoughReplicas error = reasonError(ReasonNotEnoughReplicas)

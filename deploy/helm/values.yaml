@@ -20,7 +20,7 @@ zones: []
 # How long all other members must have been ready before the controller restarts the next pod.
 minReadySeconds: 10
 
-# What kindred.yaml says, but for the members, which the chart writes. See docs/operating/configuration.md.
+# What kindred.yaml says, but for the members, which the chart writes. See docs/reference/configuration.md.
 config:
   cluster:
     id: kindred

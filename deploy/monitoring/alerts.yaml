@@ -58,7 +58,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail."
           description: >-
-            The label `reason` of kindred_requests_total names the cause, and docs/errors.md explains it. With NOT_ENOUGH_REPLICAS bring
+            The label `reason` of kindred_requests_total names the cause, and docs/reference/errors.md explains it. With NOT_ENOUGH_REPLICAS bring
             nodes back; with QUORUM_TIMEOUT look for a slow disk, machine or network.
 
       - alert: KindredOverloaded

@@ -37,7 +37,7 @@ type Options = Parameters<Clients['keyValue']['get']>[1] & object;
 type Attempt = (options: Options) => Promise<unknown>;
 
 interface Case {
-  /** As in `docs/limits.md`, or a field that no row there names. */
+  /** As in `docs/reference/limits.md`, or a field that no row there names. */
   readonly field: string;
   readonly what: string;
   readonly good: Attempt;
@@ -427,8 +427,8 @@ test.each(cases)('$field: $what', async ({ field, good, bad, code, reason }) => 
   expect(port.coordination.writes).toBe(writes);
 });
 
-test('docs/limits.md has a row for every length, and each row has a case here with its code and reason', () => {
-  const page = readFileSync(new URL('../../docs/limits.md', import.meta.url), 'utf8');
+test('docs/reference/limits.md has a row for every length, and each row has a case here with its code and reason', () => {
+  const page = readFileSync(new URL('../../docs/reference/limits.md', import.meta.url), 'utf8');
   const rows = page
     .split('\n')
     .filter((line) => line.startsWith('| `'))

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { buildProgram } from './commands.ts';
 import { processTerminal } from './terminal.ts';
 
-const page = readFileSync(new URL('../../docs/operating/command-line.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../docs/reference/cli.md', import.meta.url), 'utf8');
 const program = await buildProgram(
   { terminal: processTerminal(), exit: () => {}, runCommandLine: async () => 0 },
   '0',

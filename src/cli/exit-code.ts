@@ -1,4 +1,4 @@
-/** What the exit code of each command means. `--help` and docs/operating/command-line.md show the same tables. */
+/** What the exit code of each command means. `--help` and docs/reference/cli.md show the same tables. */
 
 /** Exit codes of commands that talk to a cluster. */
 export const CLIENT_EXIT = {

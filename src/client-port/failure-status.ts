@@ -1,6 +1,6 @@
 /**
  * The table of the error contract: the gRPC code, reason and outcome of each failure, and the advice in its message.
- * `docs/errors.md` has the same table for users.
+ * `docs/reference/errors.md` has the same table for users.
  */
 
 import { status } from '@grpc/grpc-js';

@@ -172,7 +172,7 @@ test.each(['own', 'node'] as const)(
 
 test('a write that is certainly refused is sent once, and stays refused', async () => {
   await start();
-  const config = readFileSync('docs/clients/service-config-request-ids.json', 'utf8');
+  const config = readFileSync('docs/develop/service-config-request-ids.json', 'utf8');
   const repeating = clientsOf(port.address, { 'grpc.service_config': config });
   const metadata = Metadata({ 'x-pad': 'x'.repeat(9_000) });
   const failure = await failureOf((options) => repeating.keyValue.put(put, { ...options, metadata }));

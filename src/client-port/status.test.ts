@@ -251,15 +251,15 @@ test('what is no failure of the contract is INTERNAL, told only by its id', () =
   expect(seen).toHaveLength(2);
 });
 
-/** The table of `docs/errors.md`: code, reason, outcome of a write. */
+/** The table of `docs/reference/errors.md`: code, reason, outcome of a write. */
 function rowsOf(failure: Failure): string {
   const { code, detail } = itemStatusOf(failure, write);
   const outcome = detail?.writeOutcome === WriteOutcome.WRITE_OUTCOME_UNKNOWN ? 'UNKNOWN' : 'NOT_APPLIED';
   return `${codeText(code)} | ${reasonText(detail?.reason ?? 0) || '-'} | ${outcome}`;
 }
 
-test('docs/errors.md says of every failure what the code does, and knows every reason', () => {
-  const page = readFileSync(new URL('../../docs/errors.md', import.meta.url), 'utf8');
+test('docs/reference/errors.md says of every failure what the code does, and knows every reason', () => {
+  const page = readFileSync(new URL('../../docs/reference/errors.md', import.meta.url), 'utf8');
   const cells = page
     .split('\n')
     .filter((line) => line.startsWith('| ') && line.split('|').length === 7)

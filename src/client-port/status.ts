@@ -1,6 +1,6 @@
 /**
  * The error contract: the gRPC status and the ErrorDetail of each failure. `failure-status.ts` has the table, and
- * `docs/errors.md` is the same table for users.
+ * `docs/reference/errors.md` is the same table for users.
  *
  * Service configurations, proxies and people retry UNAVAILABLE, so it is used only if nothing was applied. If something may have
  * been applied, the code is DEADLINE_EXCEEDED or ABORTED (INTERNAL for a defect).

@@ -1,7 +1,7 @@
 /**
  * Every knob of a node, as the code sees it: checked, complete, with whole words and the unit last. A configuration file
  * writes the same names in snake_case (`timeouts.request_ms` is `timeouts.requestMs` here). `parse-config.ts` reads and
- * checks; `docs/operating/configuration.md` tells operators the same, and a test keeps the two in step.
+ * checks; `docs/reference/configuration.md` tells operators the same, and a test keeps the two in step.
  */
 
 import type { NodeId } from '../core/identity.ts';

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { knobs } from './schema.ts';
 
-const page = readFileSync(new URL('../../docs/operating/configuration.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../docs/reference/configuration.md', import.meta.url), 'utf8');
 /** Rows of the tables: field, default, text. */
 const rows = new Map(
   [...page.matchAll(/^\| `([a-z\d_.[\]]+)` \| (.+?) \| .+ \|$/gm)].map((match) => [match[1], match]),

@@ -6,7 +6,7 @@
 import type { CounterFamily, CounterReading, CounterSeries, GaugeReading } from './instruments.ts';
 import { MetricSet } from './metric-set.ts';
 
-/** These metrics, under the names that docs/operating/metrics.md lists. */
+/** These metrics, under the names that docs/reference/metrics.md lists. */
 export class ClusterMetrics extends MetricSet {
   /** Suspicion of each peer's silence. */
   readonly phi: GaugeReading = this.gauge(

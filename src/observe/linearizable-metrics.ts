@@ -3,7 +3,7 @@
 import type { CounterFamily, GaugeReading } from './instruments.ts';
 import { MetricSet } from './metric-set.ts';
 
-/** These metrics, under the names that docs/operating/metrics.md lists. */
+/** These metrics, under the names that docs/reference/metrics.md lists. */
 export class LinearizableMetrics extends MetricSet {
   readonly partitionsLed: GaugeReading = this.gauge(
     'kindred_partitions_led',

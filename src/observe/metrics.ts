@@ -1,5 +1,5 @@
 /**
- * What a node counts, under the names that `docs/operating/metrics.md` lists. One registry per node, so that several
+ * What a node counts, under the names that `docs/reference/metrics.md` lists. One registry per node, so that several
  * nodes in one process do not mix. Counting on the hot path is an addition: take a series once and keep it.
  */
 

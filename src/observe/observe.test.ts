@@ -213,7 +213,7 @@ test('pretty lines are one line with the node and the fields', () => {
 });
 
 test('the page lists every metric with its labels, and no other', async () => {
-  const page = readFileSync(new URL('../../docs/operating/metrics.md', import.meta.url), 'utf8');
+  const page = readFileSync(new URL('../../docs/reference/metrics.md', import.meta.url), 'utf8');
   const told = [...page.matchAll(/^\| `(kindred_\w+)`(?: \(([^)]+)\))? \|/gm)].map((match) => [
     match[1],
     match[2] ?? '',

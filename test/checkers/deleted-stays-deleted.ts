@@ -1,5 +1,5 @@
 /**
- * Promise 5 (docs/consistency.md): a deleted key stays deleted. What an acknowledged delete had seen is not shown again
+ * Promise 5 (docs/concepts/consistency.md): a deleted key stays deleted. What an acknowledged delete had seen is not shown again
  * (`reappearance.ts` says by which reads, and at rest), and a value whose lifetime is over is not read as live.
  *
  * A value that raced the delete survives it, by design: it is none that the delete had seen. A re-create is another dot. So is

@@ -61,7 +61,7 @@ test('what the table knows', () => {
 
 test('UNAVAILABLE is never said of what may have happened', () => {
   expect(write(unknown(14, 1))).toEqual([
-    'put 1 of "v1" by writer through n1 (QUORUM, 0 ms - 5 ms): failed with code 14 for reason 1 with the outcome unknown, which docs/errors.md does not allow',
+    'put 1 of "v1" by writer through n1 (QUORUM, 0 ms - 5 ms): failed with code 14 for reason 1 with the outcome unknown, which docs/reference/errors.md does not allow',
   ]);
   expect(write(unknown(8, 13))).toHaveLength(1);
   expect(write(unknown(3, 21))).toHaveLength(1);
@@ -73,7 +73,7 @@ test('a disk that failed in the middle is not "not applied"', () => {
 });
 
 test('pairs that nobody documented, and reasons left out', () => {
-  expect(write(notApplied(14, 2))).toEqual([expect.stringContaining('which docs/errors.md does not know')]);
+  expect(write(notApplied(14, 2))).toEqual([expect.stringContaining('which docs/reference/errors.md does not know')]);
   expect(write(notApplied(9, 0))).toHaveLength(1);
   expect(read(failed(14, 99))).toHaveLength(1);
   expect(read(failed(10, 25))).toEqual([expect.stringContaining('of a read')]);

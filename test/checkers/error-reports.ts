@@ -1,5 +1,5 @@
 /**
- * Reports are truthful (docs/errors.md; semantics, "What an error means"; the ErrorDetail of kindred/v1/types.proto).
+ * Reports are truthful (docs/reference/errors.md; semantics, "What an error means"; the ErrorDetail of kindred/v1/types.proto).
  *
  * A failure has one of the pairs (code, reason) of the table, with the outcome that the table says (or, for a write that a gRPC
  * library may have sent before, ABORTED and unknown with the reason of its last attempt): UNAVAILABLE, INVALID_ARGUMENT,
@@ -70,7 +70,7 @@ function row(of: number, why: number, ...outcomes: readonly Outcome[]): Row {
   return { code: of, reason: why, outcomes };
 }
 
-/** The table of docs/errors.md. */
+/** The table of docs/reference/errors.md. */
 const table: readonly Row[] = [
   row(code.invalidArgument, reason.invalidRequest, 'not-applied', 'read'),
   row(code.invalidArgument, reason.contextInvalid, 'not-applied', 'read'),
@@ -164,10 +164,10 @@ function failureProblem(
   if (failed === code.internal) return `a defect of the server: code ${failed}, reason ${why}`;
   const known = rows.get(failed * 100 + why) ?? (failed === code.aborted ? repeated.get(why) : undefined);
   if (known === undefined)
-    return `failed with code ${failed} for reason ${why}, which docs/errors.md does not know`;
+    return `failed with code ${failed} for reason ${why}, which docs/reference/errors.md does not know`;
   if (!known.outcomes.includes(outcome)) {
     const said = outcome === 'read' ? 'of a read' : `with the outcome ${outcome}`;
-    return `failed with code ${failed} for reason ${why} ${said}, which docs/errors.md does not allow`;
+    return `failed with code ${failed} for reason ${why} ${said}, which docs/reference/errors.md does not allow`;
   }
   return misfit(key, attempt, why);
 }

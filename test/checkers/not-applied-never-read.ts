@@ -1,5 +1,5 @@
 /**
- * Promise 2 (docs/consistency.md): a write that was reported as NOT_APPLIED is never read, nor is it ever on a disk.
+ * Promise 2 (docs/concepts/consistency.md): a write that was reported as NOT_APPLIED is never read, nor is it ever on a disk.
  *
  * A value names its write, so a value that is read, witnessed or at rest must come from an attempt that was done or of
  * unknown outcome. Another attempt of the same logical write excuses it: retries with one request id are one write, and

@@ -1,5 +1,5 @@
 /**
- * Promise 4 (docs/consistency.md): two QUORUM reads, one after the other, never go back; and a read that asks R replicas
+ * Promise 4 (docs/concepts/consistency.md): two QUORUM reads, one after the other, never go back; and a read that asks R replicas
  * after W acknowledged a write, R + W > N, knows that write.
  *
  * Every dot that the first read's context covers is covered by the second's, because a read at a quorum or more repairs

@@ -1,5 +1,5 @@
 /**
- * Counters of linearizable keys (docs/linearizable.md): a counter holds, of each client, the total of the last call that counted. That is the last
+ * Counters of linearizable keys (docs/develop/linearizable.md): a counter holds, of each client, the total of the last call that counted. That is the last
  * one that was answered, or a later one without an answer. Messages that come again, however late, change nothing.
  *
  * The clients are those of test/workload/profiles/counter-profile.ts.

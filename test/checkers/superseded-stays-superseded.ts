@@ -1,5 +1,5 @@
 /**
- * Promise 3 (docs/consistency.md): what an acknowledged put or touch superseded does not come back. How it is told, and when,
+ * Promise 3 (docs/concepts/consistency.md): what an acknowledged put or touch superseded does not come back. How it is told, and when,
  * says `reappearance.ts`.
  *
  * What was superseded is a request: no other attempt at it may be left at rest either (docs/internals/causality.md, "Request

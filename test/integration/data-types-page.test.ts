@@ -1,5 +1,5 @@
 /**
- * The examples of docs/data-types.md, run as they stand there. Those with grpcurl are left out where it is not installed, and the same update
+ * The examples of docs/develop/data-types.md, run as they stand there. Those with grpcurl are left out where it is not installed, and the same update
  * is made with `kindred`.
  *
  * @module-tag slow
@@ -11,7 +11,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { PageExamples } from '../support/page-examples.ts';
 import { transcriptOf } from '../support/transcript.ts';
 
-const page = readFileSync(new URL('../../docs/data-types.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../docs/develop/data-types.md', import.meta.url), 'utf8');
 const hasGrpcurl = (process.env['PATH'] ?? '')
   .split(delimiter)
   .some((folder) => existsSync(join(folder, 'grpcurl')));

@@ -1,11 +1,11 @@
-/** The examples of docs/find-and-follow.md, run as they stand there. */
+/** The examples of docs/develop/scans-and-watches.md, run as they stand there. */
 
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { PageExamples } from '../support/page-examples.ts';
 import { transcriptOf } from '../support/transcript.ts';
 
-const page = readFileSync(new URL('../../docs/find-and-follow.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../docs/develop/scans-and-watches.md', import.meta.url), 'utf8');
 const steps = transcriptOf(page);
 let examples: PageExamples;
 

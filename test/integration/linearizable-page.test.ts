@@ -1,5 +1,5 @@
 /**
- * The examples of docs/linearizable.md, run as they stand there.
+ * The examples of docs/develop/linearizable.md, run as they stand there.
  *
  * @module-tag slow
  */
@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { PageExamples } from '../support/page-examples.ts';
 import { transcriptOf } from '../support/transcript.ts';
 
-const steps = transcriptOf(readFileSync(new URL('../../docs/linearizable.md', import.meta.url), 'utf8'));
+const steps = transcriptOf(readFileSync(new URL('../../docs/develop/linearizable.md', import.meta.url), 'utf8'));
 let examples: PageExamples;
 
 beforeAll(async () => {

@@ -1,5 +1,5 @@
 /**
- * Every example of docs/tour.md, run as it stands there against a cluster of `kindred dev`, in order: the commands, what they
+ * Every example of docs/get-started/quickstart.md, run as it stands there against a cluster of `kindred dev`, in order: the commands, what they
  * print, and the two commands that start it all. Only the ports differ. Without grpcurl on the PATH its examples are left
  * out, and the test says which.
  *
@@ -15,7 +15,7 @@ import { Conversation } from '../support/conversation.ts';
 import { Bindings, mismatch, type TranscriptStep, transcriptOf } from '../support/transcript.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
-const page = readFileSync(`${root}/docs/tour.md`, 'utf8');
+const page = readFileSync(`${root}/docs/get-started/quickstart.md`, 'utf8');
 const readme = readFileSync(`${root}/README.md`, 'utf8');
 const steps = transcriptOf(page);
 const hasGrpcurl = (process.env['PATH'] ?? '')
@@ -33,7 +33,7 @@ let marks = 0;
 beforeAll(async () => {
   if (leftOut.length > 0) {
     const lines = leftOut.map(({ line }) => line).join(', ');
-    console.warn(`no grpcurl on the PATH: left out are the examples of docs/tour.md at the lines ${lines}`);
+    console.warn(`no grpcurl on the PATH: left out are the examples of docs/get-started/quickstart.md at the lines ${lines}`);
   }
   portBase = await freePortBase(3);
   const args = ['src/main.ts', 'dev', '--ephemeral', '--commands', '--port-base', String(portBase)];

@@ -3,7 +3,7 @@
  *
  *     node test/membership/main.ts [--nodes 3,10,100,1000] [--seconds 60] [--seed 1] [--json] [--write]
  *
- * `--write` puts the table into docs/internals/membership.md, and the plot beside it. Ends with exit code 1 when somebody did
+ * `--write` puts the table into docs/internals/gossip.md, and the plot beside it. Ends with exit code 1 when somebody did
  * not learn of a failure, or took a live node for dead; 2 when the flags were wrong.
  */
 
@@ -33,7 +33,7 @@ async function main(args: readonly string[]): Promise<number> {
   }
   console.log(options.json ? JSON.stringify(results, undefined, 2) : tableOf(results));
   if (options.write) {
-    const file = join(documents, 'membership.md');
+    const file = join(documents, 'gossip.md');
     await writeFile(file, withResults(await readFile(file, 'utf8'), results));
     await writeFile(join(documents, 'membership.svg'), plotOf(results));
   }

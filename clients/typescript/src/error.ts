@@ -12,7 +12,7 @@ import type { Version } from './version.ts';
 /** The name of a gRPC status code, for example `UNAVAILABLE`. */
 export type StatusCode = keyof typeof Status;
 
-/** Why the server refused or gave up, for example `NOT_ENOUGH_REPLICAS`; docs/errors.md has the table. */
+/** Why the server refused or gave up, for example `NOT_ENOUGH_REPLICAS`; docs/reference/errors.md has the table. */
 export type ErrorReason = Exclude<
   keyof typeof WireReasons extends infer Name
     ? Name extends `ERROR_REASON_${infer Rest}`

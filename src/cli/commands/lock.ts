@@ -1,6 +1,6 @@
 /**
  * `kindred lock`: runs a command while this process holds a lock, so that only one of several such commands runs at a time. The
- * lock is a key of a linearizable bucket, and expires when its holder is gone (docs/linearizable.md).
+ * lock is a key of a linearizable bucket, and expires when its holder is gone (docs/develop/linearizable.md).
  */
 
 import { randomBytes } from 'node:crypto';

@@ -12,7 +12,7 @@ from kindred.values import Context, Version
 
 
 class Reason(enum.Enum):
-    """Why a call failed, as the server says it. docs/errors.md has what to do about each."""
+    """Why a call failed, as the server says it. docs/reference/errors.md has what to do about each."""
 
     UNSPECIFIED = 0
     """The server did not say, or is newer than this client: go by the code."""
