@@ -8,7 +8,7 @@ import { parseConfig } from '../../src/config/parse-config.ts';
 import { closedEpochsFormat, valueFilesFormat } from '../../src/storage/identity-format.ts';
 import { checkoutOfRelease, releaseCommits, releases } from '../../tools/releases.ts';
 import { planOf } from './plan/generate-plan.ts';
-import type { FaultPlan } from './plan/seed-plan.ts';
+import type { FaultPlan, SeedPlan } from './plan/seed-plan.ts';
 import { runSeed } from './simulation.ts';
 import { type NodeProgram, releasedProgram, thisRelease } from './world/node-program.ts';
 
@@ -170,3 +170,21 @@ buckets:
     }
   },
 );
+
+test.each([
+  ['a node of this release moves among nodes of 0.2.0', 'n3'],
+  ['a node of 0.2.0 moves, and one peer runs this release', 'n2'],
+])('%s', needsHistory, async (_, moving) => {
+  const earlier = await releasedProgram(releaseCommits['0.2.0']);
+  const plan: SeedPlan = {
+    ...planOf(1, 'quiet'),
+    profile: 'addresses',
+    faults: [{ id: 1, atMs: 4_000, kind: 'move', nodes: [moving], downMs: 500, updatesAllFiles: false }],
+    reconfiguration: {
+      joining: [],
+      operators: [{ name: 'operator', acts: [{ kind: 'create-bucket', name: 'carts', atMs: 0 }] }],
+    },
+  };
+  const { violations, crash } = await runSeed(plan, { programOf: (node) => (node === 'n3' ? thisRelease : earlier) });
+  expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
+});
