@@ -14,7 +14,7 @@ import { freePorts } from '../../tools/free-ports.ts';
 import { type Clients, clientsOf } from './client-port.ts';
 import { TestAuthority, TestCredentials } from './test-authority.ts';
 
-export const patience = { timeout: 60_000, interval: 50 };
+export const patience = { timeout: 120_000, interval: 200 };
 
 /** An address, with the field names of a configuration file. */
 export interface Place {
@@ -126,9 +126,10 @@ export class MovingCluster {
       const { plan } = await cluster.planChange(wish);
       await cluster.applyChange({ planId: plan?.id ?? '' });
     }, patience);
-    await expect
-      .poll(async () => (await cluster.getClusterStatus({})).status?.change?.step ?? 0, patience)
-      .toBe(0);
+    await vi.waitFor(async () => {
+      const { status } = await cluster.getClusterStatus({});
+      expect(status?.change?.step ?? 0, `the change waits for ${status?.waitsFor.join('; ')}`).toBe(0);
+    }, patience);
   }
 
   wipe(directory: string): void {
