@@ -6,17 +6,19 @@ import type { NodeId } from '../core/identity.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 
-/** `linkOf` is called again after each new map, because links come and go with it. */
+/** `linkOf` is called again after each new map and whenever a member has moved, because both replace links. */
 export function replicaClients(
-  layout: Pick<ClusterLayout, 'onChange'>,
+  layout: Pick<ClusterLayout, 'onChange' | 'onRelocation'>,
   local: ReplicaClient,
   linkOf: (node: NodeId) => PeerLink,
 ): (node: NodeId) => ReplicaClient {
   const clients = new Map<NodeId, ReplicaClient>([[local.node, local]]);
-  layout.onChange(() => {
+  const forgetPeers = (): void => {
     clients.clear();
     clients.set(local.node, local);
-  });
+  };
+  layout.onChange(forgetPeers);
+  layout.onRelocation(forgetPeers);
   return (node) => {
     let client = clients.get(node);
     if (client === undefined) {

@@ -32,7 +32,7 @@ export interface ReconfigurationParts {
   readonly changePart: ChangePart;
   readonly waitingNodes: WaitingNodes;
   /**
-   * Takes over the map of another node, which is newer than this node's. Also resolves if the node does not answer. With `address`,
+   * Takes over the map of another node, which is newer than this node's. Also resolves if the node does not respond. With `address`,
    * the node need not be a member in this node's map.
    */
   readonly learnFrom: (node: NodeId, address?: MemberAddress) => Promise<void>;

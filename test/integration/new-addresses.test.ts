@@ -1,11 +1,13 @@
 /** Nodes restart at new addresses, on empty disks and on copied disks. */
 
 import { expect, test, vi } from 'vitest';
+import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { MovingCluster, newPlace, newPlaces, patience } from '../support/moving-cluster.ts';
 
 const all = ['n1', 'n2', 'n3'];
 const value = { data: Buffer.from('paid'), contentType: '', metadata: {} };
 const key = { bucket: 'orders', key: Buffer.from('1') };
+const atAll = { strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL } } as const;
 const slow = { tags: 'slow' };
 
 /** Starts three nodes, changes their cluster map by creating a bucket, and writes a key. */
@@ -39,6 +41,12 @@ test('nodes move one by one with only their own entry changed, and find each oth
     await cluster.stop(id);
     await start(id);
     await cluster.connected(...all);
+    // The coordinators that stayed must use their new links, although no new map has arrived.
+    for (const through of all) {
+      const write = { key: { bucket: 'default', key: Buffer.from(`${id} ${through}`) }, value };
+      await cluster.get(through).keyValue.put(write);
+      await cluster.get(through).keyValue.get({ key: write.key, ...atAll });
+    }
   }
   await cluster.stop(...all);
   await Promise.all([start('n1'), start('n2'), start('n3')]);

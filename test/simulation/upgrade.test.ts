@@ -185,6 +185,8 @@ test.each([
       operators: [{ name: 'operator', acts: [{ kind: 'create-bucket', name: 'carts', atMs: 0 }] }],
     },
   };
-  const { violations, crash } = await runSeed(plan, { programOf: (node) => (node === 'n3' ? thisRelease : earlier) });
+  const { violations, crash } = await runSeed(plan, {
+    programOf: (node) => (node === 'n3' ? thisRelease : earlier),
+  });
   expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
 });

@@ -6,7 +6,7 @@ import type { FaultPlan, OperatorPlan, SeedPlan } from './seed-plan.ts';
 /** A random stream of its own keeps the rest of each plan as it was. */
 const movingStream = 0x1_0000_0000 * 0x6d76;
 
-/** In `percent` of the seeds, single nodes move, all nodes move, or both. The cluster map changes first. */
+/** In `percent` of the seeds, single nodes move, all nodes move, or both. In most, the cluster map changes first. */
 export function withMoves(plan: SeedPlan, percent: number): SeedPlan {
   const random = new SeededRandom(plan.seed + movingStream);
   if (!random.percent(percent)) return plan;
@@ -30,10 +30,14 @@ export function withMoves(plan: SeedPlan, percent: number): SeedPlan {
     name: 'bucket creator',
     acts: [{ kind: 'create-bucket', name: 'before-moves', atMs: 0 }],
   };
+  const faults = [...plan.faults, ...moves].sort((a, b) => a.atMs - b.atMs);
+  // At map 1, peers reject a node with other addresses whose new store they have never seen, so those seeds keep their disks.
+  if (!faults.some(({ kind }) => kind === 'wipe' || kind === 'restore') && random.percent(25))
+    return { ...plan, faults };
   const { joining = [], operators = [] } = plan.reconfiguration ?? {};
   return {
     ...plan,
-    faults: [...plan.faults, ...moves].sort((a, b) => a.atMs - b.atMs),
+    faults,
     reconfiguration: { joining, operators: [...operators, operator] },
   };
 }
