@@ -3,7 +3,7 @@
 import type { ClusterClient } from './client.ts';
 import { CLIENT_EXIT } from './exit-code.ts';
 import { CallFailure } from './failure.ts';
-import { type FailedCommand, failureJson, failureText } from './failure-text.ts';
+import type { FailedCommand } from './failure-text.ts';
 import { type ConnectionFlags, openClient } from './request-options.ts';
 import type { RepeatedFlags } from './suggested-command.ts';
 import { type Terminal, UsageError } from './terminal.ts';
@@ -51,21 +51,23 @@ export async function runClientCommand(
     context.exit((await command(client)).exit);
   } catch (error) {
     const failed = { flags, key, requestId: requestId?.(), whenUnknown };
-    context.exit(tell(error as Error, context.terminal, flags.json === true, failed, soFar?.()));
+    context.exit(await tell(error as Error, context.terminal, flags.json === true, failed, soFar?.()));
   } finally {
     process.off('SIGINT', onInterrupt);
     client?.close();
   }
 }
 
-function tell(
+async function tell(
   error: Error,
   terminal: Terminal,
   json: boolean,
   failed: FailedCommand,
   soFar: object | undefined,
-): number {
+): Promise<number> {
   if (error instanceof CallFailure) {
+    // Loaded on demand, so that a successful command starts faster.
+    const { failureJson, failureText } = await import('./failure-text.ts');
     const { requestId } = failed;
     if (json) {
       terminal.out(
