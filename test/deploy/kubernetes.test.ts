@@ -150,6 +150,7 @@ test('a cluster from the 0.2.0 chart upgrades, grows, shrinks and grows again', 
 
   // With --reuse-values, the values that the 0.2.0 chart didn't have are missing.
   const upgrade = 'helm upgrade shop deploy/helm --reuse-values';
+  await expect(sh(`${upgrade} --set addedNodes=0`)).rejects.toThrow('plan --remove shop-added-0');
   expect(await shop.replacedBy(() => sh(`${upgrade} --set minReadySeconds=1 ${untilReady}`))).toEqual(four);
 
   // Pods that wait to be added don't use up the disruption budget, but a member that is down does.

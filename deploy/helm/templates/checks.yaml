@@ -1,17 +1,27 @@
 {{- /* Rejects an upgrade that would take members away. `lookup` finds nothing in `helm template` or before the cluster has formed. */}}
 {{- $published := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" .Release.Name) }}
-{{- $members := dig "data" "members" "" $published | splitList " " }}
+{{- $listed := dig "data" "members" "" $published | splitList " " }}
 {{- $pods := include "kindred.pods" . | fromJsonArray }}
+{{- $hasFormed := first $listed }}
 {{- $lost := list }}
-{{- range $member := $members }}
-{{- if and $member (not (has $member $pods)) (lookup "v1" "Pod" $.Release.Namespace $member) }}
-{{- $lost = append $lost $member }}
+{{- range $pod := (lookup "v1" "Pod" .Release.Namespace "").items }}
+{{- $labels := $pod.metadata.labels | default dict }}
+{{- if and (eq (get $labels "app.kubernetes.io/name") "kindred") (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) }}
+{{- /* Only members are ready. That also identifies them before the controller has listed them. */}}
+{{- $isMember := has $pod.metadata.name $listed }}
+{{- range $pod.status.conditions }}
+{{- $isMember = or $isMember (and (eq .type "Ready") (eq .status "True")) }}
+{{- end }}
+{{- $hasFormed = or $hasFormed $isMember }}
+{{- if and $isMember (not (has $pod.metadata.name $pods)) }}
+{{- $lost = append $lost $pod.metadata.name }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- with $lost }}
 {{- fail (printf "these values would delete the pods of cluster members: %s. Keep the previous values of nodes, addedNodes and zones (--reuse-values does), or first remove the members with: kindred cluster plan --remove %s" (join ", " .) (join " --remove " .)) }}
 {{- end }}
-{{- if first $members }}
+{{- if $hasFormed }}
 {{- range $set := include "kindred.sets" . | fromJsonArray }}
 {{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" $.Release.Namespace $set.name) }}
 {{- if and (not $set.joins) $running (gt (len $set.pods) (int $running)) }}
