@@ -80,7 +80,7 @@ export class ControlPlane {
     const KUBECONFIG = this.#kubeconfig(namespace);
     const { PATH, NODE_COMPILE_CACHE } = process.env;
     const env = { PATH, NODE_COMPILE_CACHE, HOME: this.directory, KUBECONFIG, ...variables };
-    const prelude = `kindred() { '${process.execPath}' src/main.ts "$@"; }`;
+    const prelude = `kindred() { '${process.execPath}' src/main.ts "$@" --timeout 1m; }`;
     return async (command) => {
       const args = ['-ec', `${prelude}\n${command}`];
       return (await promisify(execFile)('bash', args, { cwd: root, env, timeout: 600_000 })).stdout;
