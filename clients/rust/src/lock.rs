@@ -113,7 +113,7 @@ impl Acquire {
             put = put.request_id(id);
         }
         let sent = Instant::now();
-        // An answer that comes when the lock has expired is of no use.
+        // A response is useless once the lock has expired.
         let put = put
             .only_if(Condition::Absent)
             .return_current()
