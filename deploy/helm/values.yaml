@@ -43,9 +43,9 @@ storage:
   size: 20Gi
   # Default: that of the Kubernetes cluster. It should wait for the first consumer, so that the disk is in the zone of the pod.
   storageClass: ''
-  # By default, the controller deletes the volume claim of an added node after you remove the node from the cluster, so that you can
-  # add the node again. If true, the claim stays, and the node exits with code 3 until you delete the claim and the pod.
-  keepRemoved: false
+  # The volume claim of an added node stays after you remove the node from the cluster, and you must delete it before you add the node
+  # again. If false, the controller deletes it, even if the node was declared lost and its disk holds writes that no other node has.
+  keepRemoved: true
 
 # A node uses about one core. A limit of CPU time would only make it slower.
 resources:

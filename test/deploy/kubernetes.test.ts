@@ -175,7 +175,6 @@ test('a cluster from the 0.2.0 chart upgrades, grows, shrinks and grows again', 
   await expect(sh(`${upgrade} --set nodes=4`)).rejects.toThrow('increase addedNodes instead');
 
   // The volume claim outlives the pod here, as it does if an operator skips the last step.
-  await sh(`${upgrade} --set storage.keepRemoved=true ${untilReady}`);
   const remove = procedure('Remove nodes');
   shop.members = four;
   const claim = (): Promise<string> => sh('kubectl get pvc data-shop-added-1 -o jsonpath={.metadata.uid}');

@@ -3,7 +3,7 @@
 {{- $resettable := list }}
 {{- range $set := include "kindred.sets" . | fromJsonArray }}
 {{- $sets = append $sets $set.name }}
-{{- if and $set.joins (not $.Values.storage.keepRemoved) }}
+{{- if and $set.joins (eq (toString $.Values.storage.keepRemoved) "false") }}
 {{- $resettable = concat $resettable $set.pods }}
 {{- end }}
 {{- end }}
