@@ -2,30 +2,46 @@
 
 import * as z from 'zod';
 
-/** Tokens of somebody else's identity provider (RFC 7519). */
+/** The settings for JSON Web Tokens (RFC 7519) from an external identity provider. */
 export interface JwtConfig {
-  /** The claim `iss` that a token must have. */
+  /**
+   * The `iss` claim that a JSON Web Token must have. To accept tokens from an identity provider, set `issuer`, `audience` and `keys`
+   * together.
+   * @default none
+   */
   readonly issuer: string;
-  /** The audience that the claim `aud` must name. */
+  /**
+   * The audience that the token's `aud` claim must include.
+   * @default none
+   */
   readonly audience: string;
-  /** The keys of the issuer as a JSON Web Key Set: a file, or a URL. They are read again while the node runs. */
+  /**
+   * The file or `https` URL with the provider's keys, as a JWKS or a SPIFFE bundle. The node reloads the keys while it runs.
+   * @default none
+   */
   readonly keys: string;
-  /** The claim that names the identity. Default `sub`. */
+  /** The claim that holds the name of the identity. */
   readonly identityClaim: string;
 }
 
-/** What a node adds to the permissions, which are part of the cluster map. */
+/**
+ * These are a node's own settings for [access control](docs/operating/access-control.md). Roles and identities are part of the cluster
+ * map, and you manage them with `kindred access`.
+ */
 export interface AccessConfig {
   /**
-   * Whether callers on this machine may do everything without a token. Default false. It helps an administrator who has lost the
-   * last token. Behind a proxy on this machine, strangers may do everything, too.
+   * Whether callers on the same machine have full access without a token. Use it to recover after you lose the last administrator token.
+   * If a proxy runs on the same machine, all of its clients get full access too.
    */
   readonly trustLoopback: boolean;
-  /** Default: none are accepted. */
+  /** `undefined` if the node accepts no JSON Web Tokens. */
   readonly jwt: JwtConfig | undefined;
-  /** The file of the audit log, in which `{id}` stands for the id of the node. Default: there is none. */
+  /**
+   * The file for the audit log. Kindred replaces `{id}` in the path with the node's ID.
+   * @default none
+   */
   readonly auditLog: string | undefined;
-  /** Whether the audit log has all writes, too. Default false. Each costs a line. */
+  /** Whether the audit log also has a line for every write. */
   readonly auditWrites: boolean;
 }
 

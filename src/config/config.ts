@@ -1,7 +1,9 @@
 /**
- * Every knob of a node, as the code sees it: checked, complete, with whole words and the unit last. A configuration file
- * writes the same names in snake_case (`timeouts.request_ms` is `timeouts.requestMs` here). `parse-config.ts` reads and
- * checks; `docs/reference/configuration.md` tells operators the same, and a test keeps the two in step.
+ * The validated settings of a node. A configuration file uses the same names in snake_case, so `timeouts.requestMs` is written as
+ * `timeouts.request_ms`. `schema.ts` has the bounds and defaults.
+ *
+ * The doc comments below become `docs/reference/configuration.md`, so write them for operators. Use a `@default` tag only for a default
+ * that the schema doesn't have. Members and buckets are sorted by ID and name.
  */
 
 import type { NodeId } from '../core/identity.ts';
@@ -15,16 +17,22 @@ export type StorageEngineKind = 'lsm' | 'btree' | 'memory';
 /** How much is logged; each level includes those before it. */
 export type LogLevel = 'fatal' | 'error' | 'warn' | 'info' | 'debug' | 'trace' | 'silent';
 
-/** The complete, checked configuration of one node. */
+/** The complete, validated configuration of one node. */
 export interface Config {
   readonly cluster: ClusterConfig;
-  /** Id of the member that this process is. Default: the only member, where there is just one. */
+  /**
+   * The ID of the member that this process runs as.
+   * @default the only member, if there is just one
+   */
   readonly node: NodeId;
-  /** All nodes of the cluster, this one included, sorted by id. 1 to 1,000. Equal on every node. */
+  /**
+   * All members of the cluster, including this node. A cluster has 1 to 1,000 members.
+   * @default one member, `n1` on 127.0.0.1
+   */
   readonly members: readonly MemberConfig[];
   /**
-   * Members of a running cluster that this node asks for the cluster map, to be added to it. `members` has only this node then, and
-   * `buckets` and `cluster` say nothing; only an id other than the default must be that of the cluster. Default: none.
+   * Members of a running cluster that this node contacts in order to [be added](docs/operating/growing.md). A joining node ignores
+   * `buckets`, `cluster` and the other entries of `members`. However, if you set `cluster.id`, it must match the cluster's ID.
    */
   readonly join: readonly SeedConfig[];
   /**
@@ -32,7 +40,10 @@ export interface Config {
    * has never changed.
    */
   readonly founding?: Pick<Config, 'cluster' | 'members' | 'buckets' | 'gossip'>;
-  /** All buckets, sorted by name; `default` is always among them. Equal on every node. */
+  /**
+   * The buckets of a new cluster, at most 1,000.
+   * @default only the bucket `default`
+   */
   readonly buckets: readonly Bucket[];
   readonly listen: ListenConfig;
   readonly tls: TlsConfig;
@@ -55,322 +66,377 @@ export interface Config {
   readonly log: LogConfig;
 }
 
-/** What makes these nodes one cluster. Fixed when it is created. */
+/** These settings identify the cluster and are chosen when you create it. */
 export interface ClusterConfig {
-  /** Name that peers and context tokens must share: `[a-z0-9-]{1,63}`. Nodes with another id refuse each other. Default `kindred`. */
+  /**
+   * The name of the cluster. Nodes reject peers and contexts from a cluster with a different ID. Use 1 to 63 characters from `a-z`, `0-9`
+   * and `-`.
+   */
   readonly id: string;
   /**
-   * N: copies of each key, on distinct zones where there are enough. Default: 3, or the number of members when there are
-   * fewer. More survives more failures and costs that many times the disk; QUORUM goes on with floor((N - 1) / 2) down.
+   * The replication factor (N). More replicas tolerate [more failures](docs/concepts/consistency.md) and use proportionally more disk
+   * space. `QUORUM` requests succeed with up to floor((N - 1) / 2) replicas down.
+   * @default 3, or the number of members if there are fewer
    */
   readonly replication: number;
   /**
-   * Q: equal cuts of the ring, a power of two from 8 to 65,536, fixed when the cluster is created. Default 4,096. More
-   * spreads load more evenly over many nodes and costs table space: 40 or more per node is good (16,384 for 100 nodes).
+   * The number of partitions (Q) of the hash ring, a power of two from 8 to 65,536. More partitions spread the load more evenly but
+   * enlarge the placement table. Plan for at least 40 per node, such as 16,384 for 100 nodes.
    */
   readonly partitions: number;
 }
 
-/** One node, as every other node reaches it. */
+/**
+ * Each entry describes one node. On the command line, pass `--member id@host[:client[:peer[:http]]][/zone][*weight]` once for each node.
+ */
 export interface MemberConfig {
-  /** Name of the node, for ever: `[a-z0-9-]{1,63}`. Its places on the ring are derived from it. */
+  /** The permanent name of the node, which determines its positions on the ring. Use 1 to 63 characters from `a-z`, `0-9` and `-`. */
   readonly id: NodeId;
-  /** Name or address that the other nodes and the clients dial. */
+  /** The host name or IP address that peers and clients connect to, without a port. */
   readonly host: string;
-  /** Port of the client API (gRPC). Default 7400. */
+  /** The gRPC port for clients. */
   readonly clientPort: number;
-  /** Port that only peers use (gRPC). Default 7500. Never offer it to clients. */
+  /** The gRPC port for other nodes. Never expose it to clients. */
   readonly peerPort: number;
-  /** Port of /metrics, /healthz and /readyz (HTTP). Default 7600. */
+  /** The HTTP port for `/metrics`, `/healthz` and `/readyz`. */
   readonly httpPort: number;
   /**
-   * What fails together: a host, a rack, an availability zone. Copies of a key go to distinct zones first. Default: the
-   * node's id. Nodes that share a machine must share a zone, or one machine may hold two copies.
+   * The node's failure domain, such as a host, a rack or an availability zone. Kindred spreads the replicas of a key across zones. Give
+   * nodes on the same machine the same zone, or that machine may hold two replicas of a key.
+   * @default the member's ID
    */
   readonly zone: string;
-  /** Share of the keys, relative to other members: 0.1 to 10, default 1. The node gets 160 x weight places on the ring. */
+  /** The node's share of the keys relative to other members, from 0.1 to 10. The node gets 160 ring positions per unit of weight. */
   readonly weight: number;
 }
 
-/** Where a member of a running cluster is reached. */
+/** Each entry is the address of a member of a running cluster. */
 export interface SeedConfig {
+  /** The host name or IP address of the member. */
   readonly host: string;
-  /** Default 7500. */
+  /** The member's peer port. */
   readonly peerPort: number;
 }
 
-/** Where this process binds. */
+/** These settings control how the node accepts connections. */
 export interface ListenConfig {
-  /** Address to bind all three ports on. Default: the host of this node's member. `0.0.0.0` or `::` inside containers. */
+  /**
+   * The address that all three ports bind to. In a container, use `0.0.0.0` or `::`.
+   * @default the member's `host`
+   */
   readonly host: string;
   /**
-   * Which HTTP/2 implementation serves clients. `own` (default): the one in `src/http2`. `node`: Node's `node:http2`, which takes
-   * five times the CPU for each call. It has been in wide use for years, so try it if a client has problems with the first.
+   * The HTTP/2 implementation that serves clients. `own` is Kindred's implementation. `node` is the `node:http2` module of Node.js, which
+   * uses several times as much CPU per call. Try `node` if a client has problems with `own`.
    */
   readonly http2: 'own' | 'node';
 }
 
-/** Where and how records are kept. */
+/** These settings control where and how the node stores records. */
 export interface StorageConfig {
-  /** `lsm` (LevelDB: fast writes, default), `btree` (LMDB: fast reads, larger files) or `memory` (forgets). Fixed per data directory. */
+  /**
+   * The storage engine, which is fixed for each data directory. `lsm` (LevelDB) is compact and writes small values fast. `btree` (LMDB)
+   * has larger files and suits frequently written values of 10 KiB or more; see [Performance](docs/reference/performance.md). `memory`
+   * loses all data when the process exits.
+   */
   readonly engine: StorageEngineKind;
-  /** Data directory of this node alone. Default `./data/<node>`. A node that finds it empty is a new replica. */
+  /**
+   * The data directory, which no other node may use. A node that finds it empty starts as a new store. Kindred expands a leading `~/`,
+   * but not variables such as `$HOME`.
+   * @default `./data/<node>`
+   */
   readonly path: string;
   /**
-   * What is verified before the store is opened. `full` (default): every checksum and the shape of the tree, so that damage
-   * shows as a refusal to start; reads all files, about 300 MB a second. `quick`: only the logs; damage elsewhere then shows
-   * as missing or damaged records, and may end the process with the B-tree.
+   * What the node verifies before it opens the store. `full` checks every checksum and the tree structure at about 300 MB per second, and
+   * the node doesn't start if it finds corruption. `quick` checks only the logs and suits very large stores. With `quick`, corruption
+   * elsewhere shows up later as missing or corrupt records, and it can crash the `btree` engine.
    */
   readonly integrityCheck: 'full' | 'quick';
-  /**
-   * Memory for records that are asked for often. Default 64 MiB, which holds about 90,000 small ones; 0 keeps none. It spares the
-   * engine and two checksums: a third of what a pipelined read of a small record cost at ONE (ADR 2).
-   */
+  /** The size of the in-memory cache of frequently read records. The default holds about 90,000 small records. 0 disables the cache. */
   readonly recordCacheBytes: number;
 }
 
-/** How long things may take, in milliseconds. */
+/** These settings limit how long requests and shutdown can take. */
 export interface TimeoutConfig {
-  /** For a request without a deadline. Default 5,000. Longer hides slow replicas; shorter turns hiccups into UNKNOWN outcomes. */
+  /**
+   * The timeout for requests that have no deadline. A longer timeout waits out slow replicas. A shorter one turns brief stalls into
+   * writes with an unknown outcome.
+   */
   readonly requestMs: number;
-  /** The most that a client may ask for; longer deadlines are cut. Default 10,000; at least `requestMs`. Bounds what one client can hold. */
+  /**
+   * The longest deadline that a client can request. The node shortens longer deadlines to this value. It must be at least
+   * `timeouts.request_ms`.
+   */
   readonly requestMsMax: number;
   /**
-   * How much before the client's deadline the server gives up, so that its ErrorDetail still arrives. Default 50; less than
-   * half of `requestMs`. At least one network round trip to the farthest client.
+   * How long before the client's deadline the node gives up, so that its error details still reach the client. The node uses 5% of the
+   * deadline if that is longer. Allow at least one round trip to the farthest client. The margin must be less than half of
+   * `timeouts.request_ms`.
    */
   readonly deadlineMarginMs: number;
-  /** How long a stop (SIGTERM) waits for requests in flight before it closes the stores. Default 10,000. Give the process manager more than this. */
+  /** How long the node waits for requests in flight after SIGTERM. Give your process manager a longer stop timeout than this. */
   readonly drainMs: number;
 }
 
-/** What one request, one connection and one node may ask of this node. Nodes of one cluster should agree on the first five. */
+/**
+ * These settings limit requests, connections and the load on one node. [Limits](docs/reference/limits.md) describes what happens when a
+ * client exceeds them.
+ */
 export interface LimitConfig {
-  /** Longest key, in bytes. Default (and most) 1,024: the B-tree engine bounds it. */
+  /** The maximum key size. It can't exceed 1,024 bytes, because of a limit in the `btree` engine. */
   readonly keyBytesMax: number;
-  /** Content type, metadata names and values of one value together, in bytes. Default 4 KiB. */
+  /** The maximum combined size of a value's content type and metadata. */
   readonly metadataBytesMax: number;
   /**
-   * Largest record (all siblings of a key, encoded), in bytes. Default 8 MiB. At least twice the
-   * largest `value_bytes_max` of a bucket, because two writers may race.
+   * The maximum encoded size of a record, including all siblings. It must be at least twice the largest `value_bytes_max` of any bucket,
+   * so that two concurrent writes fit.
    */
   readonly recordBytesMax: number;
-  /** Items of one batch. Default 1,000. */
+  /** The maximum number of items in a batch. */
   readonly batchItemsMax: number;
-  /** Encoded size of one batch, in bytes. Default 4 MiB. */
+  /** The maximum encoded size of a batch. */
   readonly batchBytesMax: number;
   /**
-   * Largest gRPC message a client may send, in bytes. Default 5 MiB. At least `batchBytesMax`, and the largest
-   * value of a bucket, each with 64 KiB for what surrounds them. Memory for requests that are still arriving: up to connections x streams x this.
+   * The maximum size of a gRPC message from a client. It must be at least 64 KiB larger than both the largest batch and the largest
+   * value. Each open stream can buffer one message of this size.
    */
   readonly messageBytesMax: number;
-  /** Request headers of one call, in bytes. Default 32 KiB, which fits a token that lists several hundred groups. */
+  /**
+   * The maximum size of a call's request headers, including the access token. The default fits a token that lists several hundred groups.
+   */
   readonly headerBytesMax: number;
   /**
-   * Connections to one port that have not finished their TLS handshake or were refused. Default 500, and never more than half of `connectionsMax`.
-   * Beyond it the oldest is closed, so that others get in. All clients of a node that starts again may come at once.
+   * The maximum number of unfinished TLS handshakes and rejected connections on one port, capped at half of `limits.connections_max`. At
+   * the limit, the node closes the oldest one. Keep in mind that all clients may reconnect at once after a restart.
    */
   readonly handshakesMax: number;
-  /** A TLS handshake takes at most so long, in milliseconds, and a refused connection lives as long. Default 5,000. */
+  /** How long a TLS handshake can take, and how long a rejected connection stays open. */
   readonly handshakeMsMax: number;
-  /** Calls open at once on one client connection. Default 256. */
+  /** The maximum number of concurrent calls on one client connection. */
   readonly streamsPerConnectionMax: number;
-  /** Client connections. Default 1,000. More are closed when they open. */
+  /** The maximum number of client connections. The node closes additional connections as they open. */
   readonly connectionsMax: number;
-  /** A connection without calls is closed after this, in milliseconds. Default 300,000. */
+  /** How long a connection can be idle before the node closes it gracefully. */
   readonly connectionIdleMs: number;
-  /** A connection is closed politely after this, in milliseconds, so that balancers spread clients again. Default 3,600,000. */
+  /**
+   * How old a connection can get before the node closes it gracefully, which lets load balancers redistribute clients. Calls then have 30
+   * seconds to finish, and the node ends long-lived streams after 15 seconds.
+   */
   readonly connectionAgeMs: number;
-  /** Requests being worked on at once; more are refused with RESOURCE_EXHAUSTED. Default 4,096. Rule: throughput x slowest usual latency. */
+  /**
+   * The maximum number of requests in flight. The node rejects additional requests with `RESOURCE_EXHAUSTED`. To size it, multiply your
+   * throughput by your highest normal latency.
+   */
   readonly requestsInFlightMax: number;
   /**
-   * A request that has waited longer than this for its turn, while more come than the node does, is refused with
-   * RESOURCE_EXHAUSTED, in milliseconds. Default 100. Lower: answers come sooner under overload, and more are refused. Bursts of
-   * up to 100 ms are never refused.
+   * How long a request can wait in the queue of an overloaded node before it is rejected with `RESOURCE_EXHAUSTED`. A lower value gives
+   * faster responses under overload and rejects more requests. Bursts of up to 100 ms are never rejected.
    */
   readonly queueMsMax: number;
-  /** Bytes of those requests together. Default 256 MiB; at least `messageBytesMax`. Rule: a quarter of the memory of the process. */
+  /**
+   * The maximum total size of the requests in flight. A quarter of the process's memory is a good value. It must be at least
+   * `limits.message_bytes_max`.
+   */
   readonly bytesInFlightMax: number;
-  /** Operations in flight on one Pipeline stream; beyond it the server reads no further. Default 1,024. */
+  /** The maximum number of operations in flight on one `Pipeline` stream. At the limit, the node stops reading from the stream. */
   readonly pipelineOperationsMax: number;
 }
 
-/** Values that merge by themselves. */
+/** This setting limits [counters, sets and maps](docs/develop/data-types.md). */
 export interface DataTypeConfig {
-  /** Members and fields in total of one value. Default 1,000, at most 10,000. More makes changes slower: each writes the whole value again. */
+  /**
+   * The maximum total number of members and fields in one CRDT, up to 10,000. Large values are slower to update, because each update
+   * rewrites the whole value.
+   */
   readonly membersMax: number;
 }
 
-/** The links to the other nodes. */
+/** These settings control the connections between nodes. */
 export interface PeerConfig {
-  /** Bytes waiting for one peer's data channel; beyond it a send fails at once. Default 64 MiB; at least `frameBytesMax`. */
+  /**
+   * The maximum amount of data queued for one peer. When the queue is full, sends fail immediately. It must be at least
+   * `peers.frame_bytes_max`.
+   */
   readonly queueBytesMax: number;
   /**
-   * Largest frame between peers, in bytes. Default 40 MiB; at least N + 1 times `limits.recordBytesMax` and 64 KiB: each of
-   * the N replicas bounds the records that it writes, and the merge of what they wrote at the same time is never refused.
+   * The maximum size of a frame between nodes. It must be at least (N + 1) × `limits.record_bytes_max` + 64 KiB, because replicas never
+   * reject the merge of concurrent writes.
    */
   readonly frameBytesMax: number;
-  /** First pause before a broken link is dialled again, in milliseconds; doubles, with jitter, up to `reconnectMsMax`. Default 100. */
+  /** The initial delay before the node reconnects to a peer. The delay doubles after each attempt, with jitter. */
   readonly reconnectMs: number;
-  /** Longest pause between dials, in milliseconds. Default 5,000. Longer spares dead peers; a healed one waits up to this. */
+  /**
+   * The maximum delay between reconnection attempts. A peer that has recovered may wait this long for a connection. It must be at least
+   * `peers.reconnect_ms`.
+   */
   readonly reconnectMsMax: number;
 }
 
-/** Signs of life between nodes. */
+/** Nodes exchange heartbeats to detect failures. */
 export interface HeartbeatConfig {
-  /** Pause between heartbeats to each peer, in milliseconds. Default 500. */
+  /** The interval between heartbeats to each peer. */
   readonly intervalMs: number;
 }
 
-/** How silent peers are judged: phi accrual, helpers that probe, and in large clusters what others say. */
+/** The [failure detector](docs/internals/failure-detection.md) computes a suspicion level, phi, that rises while a peer is silent. */
 export interface FailureDetectorConfig {
-  /** A peer is SUSPECT from this phi on: reads prefer others. Default 5: a silence that one heartbeat in 100,000 has. */
+  /**
+   * The phi at which a peer becomes suspect, so that reads prefer other replicas. A phi of 5 means that only one heartbeat in 100,000 is
+   * this late.
+   */
   readonly suspectPhi: number;
   /**
-   * A peer is FAILED from this phi on, if no helper reaches it: it is counted on no more, and hints stand in for it. Default 8;
-   * at least `suspectPhi`. Higher mistakes pauses for death less often and notices deaths later.
+   * The phi at which a peer is declared failed, unless an indirect probe reaches it. A higher value causes fewer false alarms but detects
+   * failures later. It must be at least `failure_detector.suspect_phi`.
    */
   readonly failedPhi: number;
   /**
-   * How much longer than usual a peer may be silent before it means anything, in milliseconds: for pauses of its process, load
-   * and lost packets. Default 2,000; at least `heartbeat.intervalMs`. A silent peer is suspect about this and 900 ms after its
-   * last answer.
+   * How much extra silence the detector tolerates, to allow for process pauses, load and packet loss. A silent peer becomes suspect after
+   * about this time plus 900 ms. It must be at least `heartbeat.interval_ms`.
    */
   readonly acceptablePauseMs: number;
   /**
-   * The least deviation that is assumed for the times between answers, in milliseconds. Default 100. With less, a peer that
-   * answers very evenly is suspected after a hiccup.
+   * The minimum standard deviation that the detector assumes for heartbeat intervals. With a lower value, a brief delay can make a very
+   * regular peer suspect.
    */
   readonly deviationMsMin: number;
-  /** Times between answers that are remembered for each peer. Default 1,000: eight minutes. */
+  /** The number of heartbeat intervals that the detector remembers for each peer. The default covers about eight minutes. */
   readonly samplesMax: number;
-  /** Helpers that are asked to probe a suspect have so long to answer, in milliseconds. Default 500; at least a round trip and a half. */
+  /** The timeout for an indirect probe of a suspect peer. Allow at least one and a half round trips. */
   readonly probeTimeoutMs: number;
-  /** A suspect that helpers reach, but this node does not, is FAILED after this, in milliseconds. Default 5,000; at least `probeTimeoutMs`. */
+  /**
+   * How long a peer can stay suspect if other nodes can reach it but this node can't. After that, this node treats it as failed. It must
+   * be at least `failure_detector.probe_timeout_ms`.
+   */
   readonly suspicionMs: number;
   /**
-   * In a cluster of more than twice this many nodes, a node listens to only this many others. For the rest it relies on the nodes
-   * that listen to them. Default 32. More costs heartbeats, less leaves fewer witnesses for each failure.
+   * The number of peers that a node monitors directly when the cluster has more than twice this many members. For the remaining peers, it
+   * relies on other nodes. A higher value costs more heartbeats and gives each failure more observers.
    */
   readonly watchedMax: number;
 }
 
-/** How news spreads: what nodes say about themselves, and which nodes they found silent. */
+/** Nodes use gossip to spread their own state and the failures that they detect. */
 export interface GossipConfig {
   /**
-   * Pause between rounds, in milliseconds; each is up to half longer or shorter. Default 1,000. In a round a node exchanges news
-   * with one other. Shorter spreads news sooner, and costs more messages.
+   * The average interval between gossip rounds, which varies randomly by up to 50%. A shorter interval spreads changes faster and sends
+   * more messages.
    */
   readonly intervalMs: number;
-  /** Largest message, in bytes. Default 64 KiB. What does not fit comes in later rounds, the oldest first. */
+  /** The maximum size of a gossip message. Updates that don't fit are sent in later rounds, oldest first. */
   readonly messageBytesMax: number;
-  /** Ids of members that are asked a little more often, so that islands find each other. Default: the first three by id. */
+  /**
+   * The IDs of members that nodes contact slightly more often, so that separated groups of nodes find each other. If the list is empty,
+   * Kindred uses the first three members by ID.
+   */
   readonly seeds: readonly string[];
 }
 
-/** What is kept for replicas that missed writes because they were away. */
+/** A node keeps [hints](docs/concepts/staying-in-sync.md) for replicas that are unavailable, and replays them later. */
 export interface HintConfig {
   /**
-   * Hints kept on this node, in bytes. Default 1 GiB. Beyond it writes that count hints are refused, and what others miss is left
-   * to anti-entropy: more brings replicas level after longer outages and costs that much disk.
+   * The maximum total size of the hints on this node. At the limit, the node rejects writes that need a hint to reach their consistency
+   * level, and leaves other missed writes to anti-entropy. A higher limit covers longer outages.
    */
   readonly bytesMax: number;
   /**
-   * How long a hint may wait, in milliseconds. After that it is dropped, and anti-entropy brings what is missing. Default
-   * 10,800,000 (3 h). Hints that a client was told count are kept. Longer costs disk, and hands over what anti-entropy would have
-   * found sooner.
+   * How long the node keeps a hint before it drops the hint and leaves the repair to anti-entropy. Hints that counted toward a write's
+   * consistency level don't expire.
    */
   readonly ageMsMax: number;
   /**
-   * How fast this node hands hints over to a node that is back, in bytes a second. Default 16 MiB. All peers do so at the same
-   * time. More brings the node level sooner, and takes more of its disk from clients.
+   * How fast this node replays hints to a replica that has recovered. All peers replay at the same time. A higher rate syncs the replica
+   * sooner but leaves less of its disk bandwidth for clients.
    */
   readonly replayBytesPerSecond: number;
 }
 
-/** How reads trade extra work for latency. */
+/** These settings trade extra read work for lower latency and faster repair. */
 export interface ReadConfig {
   /**
-   * A read asks one more replica when the slowest has not answered within this many times its usual latency. Default 3;
-   * 0 never hedges. Lower cuts the tail and costs replicas more reads.
+   * When a replica takes this many times its usual latency to respond, the coordinator sends a hedged read to one more replica. A lower
+   * factor reduces tail latency and causes more reads. 0 disables hedging.
    */
   readonly hedgeFactor: number;
-  /** A read is never hedged earlier than this, in milliseconds. Default 5. */
+  /** The minimum delay before a hedged read. */
   readonly hedgeMsMin: number;
-  /**
-   * Chance that a read below QUORUM is followed, in the background, by a comparison of all replicas and the repair of those
-   * that are behind. From 0 to 1, default 0.1. Higher heals sooner and costs a read of every replica that often.
-   */
+  /** The probability, from 0 to 1, that a read below `QUORUM` triggers a background read repair of all replicas. */
   readonly repairChance: number;
 }
 
-/** When deletions, and values that have expired, are forgotten. */
+/** This setting controls the garbage collection of deleted and expired values. */
 export interface TombstoneConfig {
   /**
-   * For how long a deletion is kept at least, in milliseconds, counted while the node runs. Default 24 hours. Longer costs disk;
-   * shorter leaves less time for messages that are late, and drops the hints of nodes that were away (they have to be younger
-   * than a quarter of it). At least `timeouts.requestMsMax` + 10 s. The same on all nodes. A node that is away for longer keeps its
-   * data: it holds up the forgetting of what it shares.
+   * The minimum time that a node keeps a tombstone, counted only while the node runs. A longer grace period uses more disk space, and a
+   * shorter one leaves less time for delayed messages. It must be at least `timeouts.request_ms_max` plus 10 seconds, and at least four
+   * times `hints.age_ms_max`. A node that is down for longer keeps its data, because garbage collection of its partitions waits for it.
    */
   readonly graceMs: number;
 }
 
-/** How much a node spends on work that no client waits for: hints, repairs, comparisons of replicas. */
+/**
+ * These settings limit hint replay, repair and anti-entropy. Background work
+ * [slows down automatically](docs/adr/0017-background-work-yields-but-never-starves.md) when clients keep the node busy.
+ */
 export interface BackgroundConfig {
   /**
-   * Bytes a second that hints and repairs together may move, and comparisons again as much. Default 32 MiB. More heals sooner and
-   * takes disk and network from clients; under their load it falls by itself.
+   * The combined bandwidth of hint replay and repair. Anti-entropy has a separate budget of the same size. A higher limit syncs replicas
+   * sooner but leaves less disk and network bandwidth for clients.
    */
   readonly bytesPerSecond: number;
-  /** Keys a second, likewise. Default 10,000: small records cost by the key. Trees are read from the disk 20 times as fast. */
+  /**
+   * The same limit in keys, which matters for small records. Merkle tree rebuilds and scans can read 20 times as many keys. This setting
+   * also determines the speed of [membership changes](docs/operating/growing.md).
+   */
   readonly keysPerSecond: number;
-  /** The part of both that remains when clients ask for all the node can do: more than 0, to 1. Default 0.05. 1 never yields. */
+  /** The fraction of both limits that background work keeps when clients saturate the node. With 1, background work never slows down. */
   readonly shareMin: number;
 }
 
-/** How replicas are compared without anybody asking, and made equal. */
+/** [Anti-entropy](docs/internals/anti-entropy.md) finds and repairs differences between replicas in the background. */
 export interface AntiEntropyConfig {
   /**
-   * Whether this node compares its records with those of its peers. Default true. Without it, differences that neither a hint
-   * nor a read mends stay for ever, and deletions are never collected. The trees are kept, and peers answered, all the same.
+   * Whether this node starts anti-entropy exchanges automatically. Without them, some differences are never repaired and tombstones are
+   * never collected. The node still maintains its Merkle trees and responds to its peers.
    */
   readonly enabled: boolean;
   /**
-   * Each peer is compared with about this often, in milliseconds. Default 10,000. Shorter heals sooner what hints did not, and
-   * costs a few hundred bytes and an fsync of the peer each time, even when nothing differs.
+   * The approximate interval between exchanges with each peer. A shorter interval repairs differences sooner. Each exchange costs a few
+   * hundred bytes and an fsync, even if nothing differs.
    */
   readonly intervalMs: number;
   /**
-   * Each tree is read anew from the disk about this often, in milliseconds. Default 604,800,000 (7 days). Shorter finds bits
-   * that have rotted sooner, and reads the whole disk that often.
+   * How often the node rebuilds each Merkle tree from disk. A shorter interval finds disk corruption sooner, but each cycle reads all the
+   * data.
    */
   readonly rebuildIntervalMs: number;
 }
 
-/** What a node remembers of changes, so that a watch that was broken off can go on. */
+/** A node keeps a log of recent changes so that an interrupted [watch](docs/develop/watches.md) can resume. */
 export interface WatchConfig {
   /**
-   * Memory for the keys of the newest changes, in bytes. Default 64 MiB: about a million. A client that falls further behind, or is away
-   * for longer than they last, misses changes and is told so. Takes nothing until somebody watches.
+   * The memory for the change log. The default holds about a million keys, and the log uses no memory until a client starts a watch. A
+   * client that falls further behind receives a gap.
    */
   readonly logBytes: number;
-  /** For how long changes are remembered when nobody watches any more, in milliseconds. Default 7,200,000 (2 h). */
+  /** How long the node keeps the change log after the last watch ends. */
   readonly keepMs: number;
 }
 
-/** How far the clocks of other machines are trusted. */
+/** This setting limits how far a node trusts the clocks of its peers. */
 export interface ClockConfig {
-  /**
-   * If a peer's clock is further ahead than this, in milliseconds, this node does not follow it, and reports it. Default 10,000.
-   */
+  /** If a peer's clock is ahead by more than this, the node reports it and doesn't advance its own clock to match. */
   readonly aheadMsMax: number;
 }
 
-/** What is written to the log. */
+/** These settings control the node's log. */
 export interface LogConfig {
-  /** Default `info`. `debug` names every connection; `trace` is for developers. */
+  /** The lowest severity to log: `fatal`, `error`, `warn`, `info`, `debug`, `trace` or `silent`. `debug` logs every connection. */
   readonly level: LogLevel;
-  /** `pretty` for people, `json` for machines. Default: `pretty` on a terminal, else `json`. */
+  /**
+   * The log format: `pretty` for people, or `json` for log collectors.
+   * @default `pretty` on a terminal, otherwise `json`
+   */
   readonly format: 'pretty' | 'json';
 }
 

@@ -9,34 +9,56 @@ export type Requirement = 'off' | 'optional' | 'required';
 export type PeerRequirement = Requirement | 'preferred';
 
 /**
- * Which ports speak TLS, and with which certificates. Paths are those of PEM files. `{id}` in them stands for the id of the node, so that
- * all nodes can have one configuration file.
+ * These settings [enable TLS](docs/operating/security.md). All files are in PEM format. Kindred replaces `{id}` in a path with the node's
+ * ID, so that all nodes can share one configuration file.
  */
 export interface TlsConfig {
-  /** The certificate of this node, followed by those between it and its authority. Default: none, and no port speaks TLS. */
+  /**
+   * The file with the node's certificate, followed by any intermediate certificates. Without a certificate, no port uses TLS.
+   * @default none
+   */
   readonly certificate: string | undefined;
-  /** The private key of the certificate. */
+  /**
+   * The file with the certificate's private key.
+   * @default none
+   */
   readonly key: string | undefined;
-  /** Authorities of the certificates that clients and other nodes show. There may be several, while one replaces another. */
+  /**
+   * The file with the root or intermediate CAs that sign the certificates of nodes and clients. It can hold several CAs, for example
+   * during a rotation.
+   * @default none
+   */
   readonly ca: string | undefined;
-  /** The client port. `optional` takes plain text as well, while clients move to TLS. Default: `required` with a certificate, else `off`. */
+  /**
+   * Whether the client port uses TLS: `off`, `optional` or `required`. `optional` also accepts plaintext, which is useful while clients
+   * migrate.
+   * @default `required` with a certificate, otherwise `off`
+   */
   readonly clients: Requirement;
-  /** Certificates of clients. `optional` checks those that are shown. Default `off`. */
+  /**
+   * Whether clients must present a certificate: `off`, `optional` or `required`. `optional` verifies a certificate if the client presents
+   * one.
+   */
   readonly clientCertificates: Requirement;
-  /** `/metrics`, with the same certificates as the client port. `/healthz` and `/readyz` answer everybody. Default: as `clients`. */
+  /**
+   * Whether `/metrics` uses TLS: `off`, `optional` or `required`. It uses the same certificates as the client port. `/healthz` and
+   * `/readyz` stay open to all callers.
+   * @default the value of `tls.clients`
+   */
   readonly metrics: Requirement;
   /**
-   * Between nodes, where both sides show certificates. Each step works with the one before and after it: `optional` takes TLS and plain
-   * text, and speaks plain text; `preferred` takes both, and speaks TLS; `required` knows only TLS. Default: `required` with a certificate
-   * and `ca`, else `off`.
+   * Whether nodes use mutual TLS with each other. To enable it in a running cluster, move all nodes from `off` through each of these
+   * steps: `optional` accepts TLS but connects in plaintext, `preferred` accepts plaintext but connects with TLS, and `required` allows
+   * only TLS.
+   * @default `required` with a certificate and `tls.ca`, otherwise `off`
    */
   readonly peers: PeerRequirement;
   /**
-   * The name that the certificate of a node must carry: a URI or a DNS name, in which `{cluster}` and `{id}` stand for `cluster.id` and the
-   * id of the node. Default: as `kindred certs` makes them.
+   * The URI or DNS name that a node's certificate must contain, such as `{id}.db.example.com`. Kindred replaces `{cluster}` and `{id}`
+   * with the IDs of the cluster and the node. The default matches the certificates from `kindred certs`.
    */
   readonly nodeName: string;
-  /** How often the files are looked at, in milliseconds. Default 10,000. New connections use what is new. */
+  /** How often the node checks the files for changes. New connections use the new files. */
   readonly reloadMs: number;
 }
 

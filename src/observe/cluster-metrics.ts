@@ -6,166 +6,173 @@
 import type { CounterFamily, CounterReading, CounterSeries, GaugeReading } from './instruments.ts';
 import { MetricSet } from './metric-set.ts';
 
-/** These metrics, under the names that docs/reference/metrics.md lists. */
+/** The help texts of these metrics become docs/reference/metrics.md. */
 export class ClusterMetrics extends MetricSet {
-  /** Suspicion of each peer's silence. */
   readonly phi: GaugeReading = this.gauge(
     'kindred_node_phi',
-    "How suspicious a peer's silence is; from 5 suspect, from 8 failed.",
+    'Suspicion level of a peer. By default, a peer becomes suspect at 5 and failed at 8.',
     'peer',
   );
   readonly heartbeatAgeSeconds: GaugeReading = this.gauge(
     'kindred_heartbeat_age_seconds',
-    'Since a peer was last heard.',
+    'Time since the last heartbeat from a peer.',
     'peer',
   );
   private readonly stateChangesTotal: CounterFamily = this.counter(
     'kindred_node_state_changes_total',
-    'How often a peer was found in another state than before.',
+    'State changes of a peer. Many changes in an hour indicate an unstable network or machine.',
     'peer',
     'to',
   );
-  /** What became of the probes that others were asked for. */
   readonly probes: CounterReading = this.reading(
     'kindred_probes_total',
-    'Probes of silent peers through others, by result.',
+    'Indirect probes of silent peers. `result` is `reached`, `unreached`, or `unanswered` if the probing node did not respond.',
     'result',
   );
 
   readonly localHealth: GaugeReading = this.gauge(
     'kindred_local_health',
-    'How badly this node itself hears: 0 to 7.',
+    "Local health score, from 0 (healthy) to 7. Higher values lengthen this node's failure detection timeouts.",
   );
 
   readonly gossipRounds: CounterReading = this.reading(
     'kindred_gossip_rounds_total',
-    'Rounds of gossip that this node began.',
+    'Gossip rounds that this node started.',
   );
   readonly gossipExchanges: CounterReading = this.reading(
     'kindred_gossip_exchanges_total',
-    'Exchanges of gossip begun, by result.',
+    'Gossip exchanges that this node started. `result` is `answered` or `failed`.',
     'result',
   );
   readonly gossipBytes: CounterReading = this.reading(
     'kindred_gossip_bytes_total',
-    'Bytes of gossip, by direction.',
+    'Gossip traffic. `direction` is `sent` or `received`.',
     'direction',
   );
   readonly gossipIgnored: CounterReading = this.reading(
     'kindred_gossip_ignored_total',
-    'What gossip ignored, by reason.',
+    'Gossip that this node ignored. Values of `reason` include `unknown-member`, `future-generation` and `refused-greeting` (a ' +
+      'handshake from another cluster).',
     'reason',
   );
 
   readonly mapNumber: GaugeReading = this.gauge(
     'kindred_cluster_map',
-    'Number of the cluster map that this node serves by.',
+    'Version of the cluster map that this node uses. If nodes differ for more than a few seconds, one of them is not receiving updates.',
   );
   readonly changeStep: GaugeReading = this.gauge(
     'kindred_change_step',
-    'Change of owners under way: 0 none, 1 copy, 2 both, 3 tidy.',
+    'Phase of the current membership change: 0 is none, 1 is copy, 2 is joint and 3 is cleanup. If it stays at 2 or 3 for minutes,' +
+      ' `kindred cluster status` shows which members the change is waiting for.',
   );
   readonly changePartitionsLeft: GaugeReading = this.gauge(
     'kindred_change_partitions_left',
-    'Partitions that this node has yet to copy.',
+    'Partitions that this node still has to copy in the current membership change.',
   );
   readonly changeRecords: CounterReading = this.reading(
     'kindred_change_records_total',
-    'Records that this node has copied in changes of owners.',
+    'Records that this node copied during membership changes.',
   );
-  readonly changeBytes: CounterReading = this.reading('kindred_change_bytes_total', 'And their bytes.');
+  readonly changeBytes: CounterReading = this.reading(
+    'kindred_change_bytes_total',
+    'Bytes that this node copied during membership changes.',
+  );
 
   readonly hintsKept: CounterReading = this.reading(
     'kindred_hints_kept_total',
-    'Hints kept for an absent replica.',
+    'Hints that this node stored for an unavailable replica.',
     'target',
   );
   readonly hintsOldestSeconds: GaugeReading = this.gauge(
     'kindred_hints_oldest_seconds',
-    'Age of the oldest hint for a replica.',
+    'Age of the oldest hint that is waiting for a replica.',
     'target',
   );
 
   private readonly comparisonsTotal: CounterFamily = this.counter(
     'kindred_comparisons_total',
-    'Comparisons with a peer that this node began, by outcome.',
+    'Anti-entropy exchanges that this node started. `outcome` is `equal` (the replicas ended in sync), `looked` (differences may ' +
+      'remain), `not-ready` (Merkle trees are being built), `failed` or `stopped`.',
     'peer',
     'outcome',
   );
   private readonly comparisonRepairedKeysTotal: CounterFamily = this.counter(
     'kindred_comparison_repaired_keys_total',
-    'Keys repaired because a comparison found them different.',
+    'Keys that anti-entropy repaired. The count stops growing once writes stop and the replicas are in sync.',
     'peer',
   );
   private readonly comparisonBytesTotal: CounterFamily = this.counter(
     'kindred_comparison_bytes_total',
-    'Bytes exchanged in comparisons that this node began.',
+    'Bytes transferred in the anti-entropy exchanges that this node started.',
     'peer',
   );
   readonly comparisonAgeSeconds: GaugeReading = this.gauge(
     'kindred_comparison_age_seconds',
-    'Since all that is shared with a peer was last found or made equal.',
+    'Time since anti-entropy last confirmed that all partitions shared with a peer were in sync.',
     'peer',
   );
   readonly treePartitions: GaugeReading = this.gauge(
     'kindred_tree_partitions',
-    'Partitions of this node by the state of their tree.',
+    'Partitions by the state of their Merkle tree. `owned` counts all partitions of this node. Of those, `unbuilt` trees have not ' +
+      'been built since startup, `waiting` trees are queued for a rebuild, and `stored` trees are saved on disk.',
     'state',
   );
   readonly treeRebuilds: CounterReading = this.reading(
     'kindred_tree_rebuilds_total',
-    'Trees of partitions that were read from the disk.',
+    'Merkle trees that were rebuilt from the data on disk.',
   );
   readonly treeRebuiltKeys: CounterReading = this.reading(
     'kindred_tree_rebuilt_keys_total',
-    'Keys that were read for that.',
+    'Keys that were read to rebuild Merkle trees.',
   );
   readonly treesRepaired: CounterReading = this.reading(
     'kindred_trees_repaired_total',
-    'Trees that differed from what was read: they were put right.',
+    'Merkle trees that did not match the data on disk and were corrected. If the value is above 0, report a bug.',
   );
 
   readonly tombstones: GaugeReading = this.gauge(
     'kindred_tombstones',
-    'Records of deleted and expiring keys, at the last look at them all, by state.',
+    'Records of deleted and expiring keys at the last full scan. `indexed` counts all of them. Of those, `collectable` records can' +
+      ' be removed, and `overdue` records have waited twice `tombstones.grace_ms` for anti-entropy with another replica.',
     'state',
   );
   readonly tombstonesCollected: CounterReading = this.reading(
     'kindred_tombstones_collected_total',
-    'Tombstones that were removed for good.',
+    'Tombstones that garbage collection removed.',
   );
   readonly tombstoneOldestSeconds: GaugeReading = this.gauge(
     'kindred_tombstone_oldest_seconds',
-    'How long the oldest tombstone has been here, in running time of the store.',
+    'Age of the oldest tombstone, counting only the time that the node was running.',
   );
 
   readonly backgroundShare: GaugeReading = this.gauge(
     'kindred_background_share',
-    'What each class of background work may use of its full rate.',
+    'Fraction of its full rate that background work can currently use. `class` is `urgent` (hints and repairs), `comparison` ' +
+      '(anti-entropy), `scan` or `rebuild`.',
     'class',
   );
   readonly backgroundWaiting: GaugeReading = this.gauge(
     'kindred_background_waiting',
-    'Work that waits for its turn, by class.',
+    'Background tasks that are waiting for the rate limiter.',
     'class',
   );
   readonly backgroundKeys: CounterReading = this.reading(
     'kindred_background_keys_total',
-    'Keys granted to background work, by class.',
+    'Keys that the rate limiter granted to background work.',
     'class',
   );
   readonly backgroundBytes: CounterReading = this.reading(
     'kindred_background_bytes_total',
-    'Bytes granted to background work, by class.',
+    'Bytes that the rate limiter granted to background work.',
     'class',
   );
   readonly backgroundLoad: GaugeReading = this.gauge(
     'kindred_background_load',
-    'How busy the node is: 0 idle, 1 as busy as it can be.',
+    'Load of the node, from 0 (idle) to 1 (saturated).',
   );
   readonly eventLoopDelaySeconds: GaugeReading = this.gauge(
     'kindred_event_loop_delay_seconds',
-    'How late the event loop was when last measured.',
+    'Event loop delay at the last measurement.',
   );
 
   /** The series of changes of this peer to this state. */

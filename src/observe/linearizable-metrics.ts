@@ -3,7 +3,7 @@
 import type { CounterFamily, GaugeReading } from './instruments.ts';
 import { MetricSet } from './metric-set.ts';
 
-/** These metrics, under the names that docs/reference/metrics.md lists. */
+/** The help texts of these metrics become docs/reference/metrics.md. */
 export class LinearizableMetrics extends MetricSet {
   readonly partitionsLed: GaugeReading = this.gauge(
     'kindred_partitions_led',
@@ -11,16 +11,17 @@ export class LinearizableMetrics extends MetricSet {
   );
   private readonly leadsTakenTotal: CounterFamily = this.counter(
     'kindred_leads_taken_total',
-    'How often this node has begun to lead a partition.',
+    'Times that this node became the leader of a partition.',
   );
   private readonly leadsEndedTotal: CounterFamily = this.counter(
     'kindred_leads_ended_total',
-    'How often this node has ceased to lead a partition, by reason.',
+    'Times that this node stopped leading a partition. Values of `reason` include `outbid` (another node has a higher ballot), ' +
+      '`no-majority`, `owners-changed` (the replicas changed) and `handed-back` (the preferred leader returned).',
     'reason',
   );
   private readonly contendedRequestsTotal: CounterFamily = this.counter(
     'kindred_contended_requests_total',
-    'Requests for a linearizable key that met 16 others or more at its leader.',
+    'Requests for a linearizable key that found at least 16 other requests for that key at the leader.',
   );
 
   taken(): void {

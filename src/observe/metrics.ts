@@ -1,5 +1,5 @@
 /**
- * What a node counts, under the names that `docs/reference/metrics.md` lists. One registry per node, so that several
+ * The metrics of a node. Their help texts become `docs/reference/metrics.md`. Each node has its own registry, so that several
  * nodes in one process do not mix. Counting on the hot path is an addition: take a series once and keep it.
  */
 
@@ -40,7 +40,7 @@ export class Metrics extends MetricSet {
 
   private readonly requestsTotal: CounterFamily = this.counter(
     'kindred_requests_total',
-    'Requests answered, by method, bucket, level, gRPC code and error reason.',
+    'Completed requests. `code` is the gRPC status code. `reason` comes from the error detail and is empty on success.',
     'method',
     'bucket',
     'level',
@@ -49,82 +49,72 @@ export class Metrics extends MetricSet {
   );
   private readonly requestSeconds: HistogramFamily = this.histogram(
     'kindred_request_seconds',
-    'Time from the arrival of a request to its answer.',
+    'Time from the arrival of a request to its response.',
     LATENCY_SECONDS,
     'method',
     'bucket',
     'level',
   );
-  /** Versions in the answer of a read. 0: absent, 1: agreed, more: siblings. */
   readonly siblingsPerRead: HistogramSeries = this.histogram(
     'kindred_siblings_per_read',
-    'Versions in the answer of a read.',
+    'Versions returned by a read. 0 means that the key is absent, and more than 1 means that it has siblings.',
     SIBLING_COUNTS,
   ).with();
-  /** Size of values as written by clients. */
   readonly valueBytes: HistogramSeries = this.histogram(
     'kindred_value_bytes',
-    'Size of values written.',
+    'Size of the values that clients write.',
     VALUE_BYTES,
   ).with();
-  /** Records sent to replicas that a read found behind. */
   readonly readRepairs: CounterSeries = this.counter(
     'kindred_read_repairs_total',
-    'Records sent to replicas behind a read.',
+    'Reads, including background reads, that started a repair of at least one replica.',
   ).with();
-  /** Reads that asked one replica more because an answer was slow. */
   readonly hedgedReads: CounterSeries = this.counter(
     'kindred_hedged_reads_total',
-    'Reads that asked one replica more because an answer was slow.',
+    'Reads that contacted an additional replica because a response was slow.',
   ).with();
-  /** Reads that were answered together with others of their key. */
   readonly sharedReads: CounterSeries = this.counter(
     'kindred_shared_reads_total',
-    'Reads that were answered together with others of their key.',
+    'Reads that were coalesced with other reads of the same key.',
   ).with();
   readonly hottestKeyShare: GaugeReading = this.gauge(
     'kindred_hottest_key_share',
-    'Part of the operations of the last ten seconds that were reads or writes of one key: 0 to 1, by a sample.',
+    'Fraction of the operations in the last ten seconds that were reads or writes of the busiest key, from 0 to 1. The value is sampled.',
   );
-  /** Writes that ended without a certain outcome. */
   readonly writeOutcomeUnknown: CounterSeries = this.counter(
     'kindred_write_outcome_unknown_total',
-    'Writes that ended without a certain outcome.',
+    'Writes that ended with an unknown outcome.',
   ).with();
-  /** Writes whose request id was seen before: nothing new was applied. */
   readonly replayedWrites: CounterSeries = this.counter(
     'kindred_replayed_writes_total',
-    'Writes whose request id was seen before: nothing new was applied.',
+    'Retried writes that were recognized by their request ID and not applied again.',
   ).with();
-  /** Stored records that failed their checksum. Each is also logged. */
   readonly damagedRecords: CounterSeries = this.counter(
     'kindred_damaged_records_total',
-    'Stored records that failed their checksum.',
+    'Corrupt records, which failed their checksum. If the value is above 0, check the disk.',
   ).with();
-  /** Time of one group commit that waited for the disk. */
   readonly walFsyncSeconds: HistogramSeries = this.histogram(
     'kindred_wal_fsync_seconds',
-    'Time of one commit that waited for the disk.',
+    'Duration of a commit that waited for an fsync.',
     LATENCY_SECONDS,
   ).with();
-  /** Watches that were told that changes may be missing. */
   readonly watchGaps: CounterSeries = this.counter(
     'kindred_watch_gaps_total',
-    'Watches that were told that changes may be missing.',
+    'Gaps reported to watches, which may have missed changes.',
   ).with();
   private readonly shedTotal: CounterFamily = this.counter(
     'kindred_shed_total',
-    'Requests refused to protect the node, by reason.',
+    'Requests that the node rejected to protect itself from overload.',
     'reason',
   );
   private readonly manySiblingsTotal: CounterFamily = this.counter(
     'kindred_many_siblings_total',
-    'Reads and writes of keys with as many siblings as their bucket warns of.',
+    'Reads and writes of keys that have at least `siblings_warn` siblings. The node periodically logs one of these keys.',
     'bucket',
   );
   private readonly hintsReplayedTotal: CounterFamily = this.counter(
     'kindred_hints_replayed_total',
-    'Hints that a replica has confirmed.',
+    'Replayed hints that the target replica acknowledged.',
     'target',
   );
   /** Hints that a replica has confirmed. */
@@ -132,123 +122,119 @@ export class Metrics extends MetricSet {
     this.hintsReplayedTotal.with(target);
   private readonly hintsDroppedTotal: CounterFamily = this.counter(
     'kindred_hints_dropped_total',
-    'Hints that were dropped: what they stood for is left to anti-entropy.',
+    'Hints that were dropped, which leaves the repair to anti-entropy. `reason` is `full` (`hints.bytes_max` was reached), ' +
+      '`too-old` (`hints.age_ms_max` passed), `too-many-waiting` (the disk is too slow), `outdated` (the target has since collected ' +
+      'tombstones) or `no-bucket` (the bucket was deleted).',
     'target',
     'reason',
   );
   /** Hints that were dropped, and why: what they stood for is left to anti-entropy. */
   readonly hintsDropped: (target: string, reason: string) => CounterSeries = (target, reason) =>
     this.hintsDroppedTotal.with(target, reason);
-  /** Own records that were read: from memory, from the disk. */
   readonly recordReads: CounterReading = this.reading(
     'kindred_record_reads_total',
-    'Records read, by where they were found.',
+    'Local record reads. `from` is `memory` for the record cache, or `disk` for the storage engine and the page cache.',
     'from',
   );
   readonly recordCacheBytes: GaugeReading = this.gauge(
     'kindred_record_cache_bytes',
-    'Memory of the record cache, about.',
+    'Approximate size of the record cache, which `storage.record_cache_bytes` limits.',
   );
-  /** Hints waiting, per absent replica. */
   readonly hintsPending: GaugeReading = this.gauge(
     'kindred_hints_pending',
-    'Hints waiting for an absent replica.',
+    'Hints that are waiting for an unavailable replica.',
     'target',
   );
   readonly hintsBytes: GaugeReading = this.gauge(
     'kindred_hints_bytes',
-    'Bytes of hints waiting for an absent replica.',
+    'Size of the hints that are waiting for an unavailable replica.',
     'target',
   );
-  /** Per peer: 2 up, 1 suspect, 0 failed. */
   readonly nodeState: GaugeReading = this.gauge(
     'kindred_node_state',
-    'State of a peer: 2 up, 1 suspect, 0 failed.',
+    'State of a peer as this node sees it: 2 is up, 1 is suspect and 0 is failed.',
     'peer',
   );
-  /** Per peer: its clock minus ours. */
   readonly clockSkewSeconds: GaugeReading = this.gauge(
     'kindred_clock_skew_seconds',
-    "A peer's clock minus ours.",
+    "The peer's wall clock minus this node's wall clock. The series is absent while the peer is failed.",
     'peer',
   );
-  /** Requests being worked on, per queue. */
   readonly queueDepth: GaugeReading = this.gauge(
     'kindred_queue_depth',
-    'Requests being worked on or waiting, by queue.',
+    'Requests that are in flight or waiting. `queue` is `client`, `peer` or `repair`.',
     'queue',
   );
-  /** Log lines that could not be written. */
   readonly logLinesLost: CounterReading = this.reading(
     'kindred_log_lines_lost_total',
     'Log lines that could not be written.',
   );
-  /** 1 when every member is up and this node's storage works, else 0. */
   readonly clusterHealthy: GaugeReading = this.gauge(
     'kindred_cluster_healthy',
-    '1 when every member is up and the storage works.',
+    "1 if every member is up and this node's storage works, otherwise 0.",
   );
-  /** 1 when this node can serve, else 0: what /readyz answers. */
-  readonly ready: GaugeReading = this.gauge('kindred_ready', '1 when the node can serve, as /readyz says.');
-  /** Room on the file system of the data directory. */
+  readonly ready: GaugeReading = this.gauge(
+    'kindred_ready',
+    '1 if the node is ready to serve requests, otherwise 0. The value matches `/readyz`.',
+  );
   readonly diskFreeBytes: GaugeReading = this.gauge(
     'kindred_disk_free_bytes',
-    'Free space on the disk of the data directory.',
+    'Free space on the file system of the data directory.',
   );
   readonly diskSizeBytes: GaugeReading = this.gauge(
     'kindred_disk_size_bytes',
-    'Size of the disk of the data directory.',
+    'Total size of the file system of the data directory.',
   );
 
   readonly certificateDaysLeft: GaugeReading = this.gauge(
     'kindred_certificate_days_left',
-    'Days until a certificate in the chain of this node expires: node, intermediate or authority.',
+    "Days until a certificate in this node's chain expires. `certificate` is `node`, `intermediate` (from the same file) or " +
+      '`authority` (from `tls.ca`).',
     'certificate',
   );
   readonly jwtKeys: GaugeReading = this.gauge(
     'kindred_jwt_keys',
-    'Keys of the identity provider that this node can verify tokens with.',
+    'Identity provider keys that this node can verify tokens with. The metric is present only if `access.jwt` is set.',
   );
   readonly jwtKeysAgeSeconds: GaugeReading = this.gauge(
     'kindred_jwt_keys_age_seconds',
-    "Time since this node last loaded the identity provider's keys, or since it started if it never has.",
+    "Time since this node last loaded the identity provider's keys, or since it started if it never has. The value is normally below 300.",
   );
-  /** Connections that were not let in, by port and reason. */
   readonly connectionsRefused: CounterFamily = this.counter(
     'kindred_connections_refused_total',
-    'Connections that were not let in, by port and reason.',
+    'Rejected connections. Values of `reason` include `plain-text`, `no-certificate`, `untrusted`, `expired`, `handshake`, ' +
+      '`too-slow` and `too-many`.',
     'port',
     'reason',
   );
 
-  /** What callers may not do, by identity. `outcome`: `refused`, or `reported` while permissions are not enforced. */
   readonly accessRefused: CounterFamily = this.counter(
     'kindred_access_refused_total',
-    'What callers may not do, by identity and outcome: refused, or reported and done.',
+    'Requests for which the caller lacked permission. `outcome` is `refused` if the node rejected the request, or `reported` if it' +
+      ' only logged it.',
     'identity',
     'outcome',
   );
 
-  /** Where permissions are set up. */
   readonly identityOperations: CounterFamily = this.counter(
     'kindred_identity_operations_total',
-    'Operations on keys, by who asked for them.',
+    'Key operations by each identity. They are counted only if access control is set up.',
     'identity',
   );
   readonly identityBytes: CounterFamily = this.counter(
     'kindred_identity_bytes_total',
-    'Bytes of keys and values read and written, by who asked for them.',
+    'Bytes of keys and values that each identity read and wrote.',
     'identity',
   );
 
   readonly bucketStoredBytes: GaugeReading = this.gauge(
     'kindred_bucket_stored_bytes',
-    'About how many bytes a bucket with a quota for them holds, each key counted once.',
+    'Approximate size of a bucket that has a storage quota. Each key counts once, regardless of the replication factor.',
     'bucket',
   );
   readonly bucketStoredBytesMax: GaugeReading = this.gauge(
     'kindred_bucket_stored_bytes_max',
-    'The quota for them.',
+    'Storage quota of a bucket.',
     'bucket',
   );
 

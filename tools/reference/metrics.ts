@@ -1,0 +1,43 @@
+/** Generates the tables of docs/reference/metrics.md from the metrics that a node registers. */
+
+import type { Family } from '../../src/observe/instruments.ts';
+import { Metrics } from '../../src/observe/metrics.ts';
+import { table } from './markdown.ts';
+
+/** The sections of the page. A metric belongs to the first section whose pattern matches its name. */
+const sections: Readonly<Record<string, RegExp>> = {
+  'Node health': /^kindred_(ready|cluster_healthy|event_loop|queue|shed|log)/,
+  Requests: /^kindred_(request|siblings|many|value|read|hedged|shared|hottest|write|replayed|watch)/,
+  Storage: /^kindred_(disk|wal|record|damaged)/,
+  'Linearizable keys': /^kindred_(partitions_led|leads|contended)/,
+  'Failure detection and gossip': /^kindred_(node|heartbeat|probes|local_health|clock|gossip)/,
+  'Membership changes': /^kindred_(cluster_map|change)/,
+  'Hinted handoff': /^kindred_hints/,
+  'Anti-entropy and tombstones': /^kindred_(comparison|tree|tombstone)/,
+  'Background work': /^kindred_background/,
+  'Security and quotas': /^kindred_(certificate|jwt|connections|access|identity|bucket)/,
+};
+
+type Declaration = Pick<Family, 'name' | 'type' | 'labelNames' | 'help'>;
+
+export function metricsReference(): string[] {
+  const { registry } = new Metrics({ processMetrics: false });
+  const metrics = (registry.getMetricsAsArray() as unknown as Declaration[]).toSorted((a, b) =>
+    a.name < b.name ? -1 : 1,
+  );
+  const bySection = Map.groupBy(metrics, sectionOf);
+  return Object.keys(sections).flatMap((title) => [
+    `## ${title}`,
+    table(['Metric', 'Type', 'Labels', 'Description'], (bySection.get(title) ?? []).map(row)),
+  ]);
+}
+
+function sectionOf({ name }: Declaration): string {
+  const section = Object.entries(sections).find(([, pattern]) => pattern.test(name));
+  if (section === undefined) throw new Error(`add ${name} to a section in tools/reference/metrics.ts`);
+  return section[0];
+}
+
+function row({ name, type, labelNames, help }: Declaration): string[] {
+  return [`\`${name}\``, type, labelNames.map((label) => `\`${label}\``).join(', '), help];
+}
