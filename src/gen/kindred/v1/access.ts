@@ -15,15 +15,15 @@ export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/access.proto";
 
-/** Whether permissions count. */
+/** Whether the cluster enforces permissions. */
 export const AccessMode = {
   /** ACCESS_MODE_UNSPECIFIED - Never sent. */
   ACCESS_MODE_UNSPECIFIED: 0,
-  /** ACCESS_MODE_OPEN - They do not: everybody may do everything. */
+  /** ACCESS_MODE_OPEN - Allows every request. */
   ACCESS_MODE_OPEN: 1,
-  /** ACCESS_MODE_REPORT - Everybody may do everything, and nodes log and count what would be refused. */
+  /** ACCESS_MODE_REPORT - Allows every request, but logs and counts the requests that enforcement would reject. */
   ACCESS_MODE_REPORT: 2,
-  /** ACCESS_MODE_ENFORCE - Whatever is not granted is refused. */
+  /** ACCESS_MODE_ENFORCE - Rejects every request that no grant allows. */
   ACCESS_MODE_ENFORCE: 3,
   UNRECOGNIZED: -1,
 } as const;
@@ -75,7 +75,7 @@ export function accessModeToJSON(object: AccessMode): string {
   }
 }
 
-/** What somebody may do. */
+/** An action that a grant allows. */
 export const Verb = {
   /** VERB_UNSPECIFIED - Never sent. */
   VERB_UNSPECIFIED: 0,
@@ -85,9 +85,9 @@ export const Verb = {
   VERB_WRITE: 2,
   /** VERB_DELETE - Delete keys. */
   VERB_DELETE: 3,
-  /** VERB_INSPECT - See what replicas hold without the values, and how nodes are doing. */
+  /** VERB_INSPECT - View the status of nodes and the records on each replica, without the values. */
   VERB_INSPECT: 4,
-  /** VERB_OPERATE - Start and cancel repairs. */
+  /** VERB_OPERATE - Start repairs, cancel long-running operations, import records and advance revisions. */
   VERB_OPERATE: 5,
   /** VERB_ADMINISTER - Change members, buckets and permissions. */
   VERB_ADMINISTER: 6,
@@ -159,157 +159,170 @@ export function verbToJSON(object: Verb): string {
   }
 }
 
-/** Something that a role permits. */
+/** A set of permissions in a role. */
 export interface Grant {
-  /** What may be done. At least one. */
+  /** The allowed actions. At least one is required. */
   verbs: Verb[];
-  /** In which bucket. "*": in all of them. Without `key_prefix` that includes what is done to the cluster. Required. */
+  /**
+   * The bucket that the grant applies to, or `*` for all buckets. A grant for `*` without a `key_prefix` also covers
+   * actions on the cluster itself. Required.
+   */
   bucket: string;
-  /** Only with keys that begin with these bytes. Default: with all. */
+  /** Limits the grant to keys with this prefix. Default: empty, which matches all keys. */
   keyPrefix: Uint8Array;
 }
 
-/** A name for some permissions. */
+/** A named set of permissions. */
 export interface Role {
-  /** 1 to 64 of a-z, A-Z, 0-9, _, . and -. Every cluster has the role "admin", which permits everything and cannot change. */
+  /**
+   * The name of the role: 1 to 64 characters from `a-z`, `A-Z`, `0-9`, `_`, `.` and `-`. Every cluster has the role
+   * `admin`, which allows everything and can't be changed.
+   */
   name: string;
-  /** What it permits: at most 32 grants. */
+  /** The grants of the role, at most 32. */
   grants: Grant[];
 }
 
-/** Somebody who calls: a program or a person. */
+/** A named caller, such as an application or a person. */
 export interface Identity {
-  /** 1 to 128 printable ASCII characters without spaces. "anonymous" stands for all callers who are not known. */
+  /**
+   * The name of the identity: 1 to 128 printable ASCII characters without spaces. The identity `anonymous` represents
+   * all unrecognized callers.
+   */
   name: string;
-  /** The names of its roles: at most 16. */
+  /** The names of the identity's roles, at most 16. */
   roles: string[];
   /**
-   * It is known by certificates that carry one of these: a URI, a DNS name or the common name. Certificates of `kindred certs client NAME` need
-   * no entry. At most 16.
+   * Up to 16 certificate names that authenticate this identity. Each is a URI, a DNS name or a common name. A
+   * certificate from `kindred certs client NAME` doesn't need an entry.
    */
   certificates: string[];
-  /** What it may use. Unset: as much as it wants. */
+  /** The rate limits of the identity. Default: no limits. */
   quota: Quota | undefined;
 }
 
 /**
- * What may be used in a second, of the whole cluster. Each node allows its share, and refuses more with RESOURCE_EXHAUSTED and
- * ErrorDetail.retry_after.
+ * Rate limits for the whole cluster. Each node enforces its share and rejects excess requests with `RESOURCE_EXHAUSTED`
+ * and `ErrorDetail.retry_after`.
  */
 export interface Quota {
-  /** Operations; those of a batch or a pipeline count one by one. 0: no bound. */
+  /**
+   * The maximum number of operations per second. Each item of a batch or a pipeline counts as one operation. 0 means no
+   * limit.
+   */
   operationsPerSecond: number;
-  /** Bytes of keys and values, read and written. 0: no bound. */
+  /** The maximum number of key and value bytes read and written per second. 0 means no limit. */
   bytesPerSecond: number;
 }
 
-/** What all callers together may use of a bucket. */
+/** Limits on the combined use of one bucket by all callers. */
 export interface BucketQuota {
   /** The name of the bucket. */
   bucket: string;
-  /** What may be used. Unset: as much as they want. */
+  /** The rate limits of the bucket. Default: no limits. */
   quota:
     | Quota
     | undefined;
   /**
-   * About how many bytes of keys and values the bucket may hold, each key counted once. Beyond it, writes that make a key larger are refused
-   * with RESOURCE_EXHAUSTED + TOO_LARGE. Deleted and expired keys don't count. 0: no bound.
+   * The approximate maximum size of the bucket's keys and values in bytes, counting each key once rather than once per
+   * replica. Above the limit, writes that make a key larger fail with `RESOURCE_EXHAUSTED` (`TOO_LARGE`). Deleted and
+   * expired keys don't count. 0 means no limit.
    */
   storedBytes: number;
 }
 
-/** A token, without the token itself. */
+/** The description of an access token, without its secret. */
 export interface AccessToken {
-  /** What it is called: 12 hexadecimal digits. The token is "kindred_", the id, "_" and a secret. */
+  /** The ID of the token: 12 hexadecimal digits. The full token has the form `kindred_ID_SECRET`. */
   id: string;
-  /** Whose it is. */
+  /** The name of the identity that the token authenticates. */
   identity: string;
-  /** When it was created. Ignored in changes. */
+  /** When the token was created. `ChangeAccess` ignores this field. */
   createTime:
     | Timestamp
     | undefined;
-  /** It is refused from then on. Unset: it does not expire. */
+  /** When the token expires. It is unset if the token never expires. */
   expireTime:
     | Timestamp
     | undefined;
-  /** The SHA-256 of the whole token. Only in changes, where it is required. */
+  /** The SHA-256 hash of the full token. It is required when you add a token, and is never returned. */
   hash: Uint8Array;
 }
 
-/** Asks for everything. */
+/** A request for all access control settings. */
 export interface GetAccessRequest {
 }
 
-/** Who may do what. */
+/** The access control settings of the cluster. */
 export interface GetAccessResponse {
-  /** Whether permissions count. */
+  /** Whether permissions are enforced. */
   mode: AccessMode;
-  /** Sorted by name. */
+  /** The roles, sorted by name. */
   roles: Role[];
-  /** Sorted by name. */
+  /** The identities, sorted by name. */
   identities: Identity[];
-  /** Sorted by id. */
+  /** The access tokens, sorted by ID. */
   tokens: AccessToken[];
-  /** Of the buckets that have one, sorted by name. */
+  /** The quotas of the buckets that have one, sorted by bucket name. */
   bucketQuotas: BucketQuota[];
 }
 
-/** One change. */
+/** One change to the access control settings. */
 export interface AccessChange {
-  /** Which. Required. */
+  /** The change to make. Required. */
   change:
     | //
-    /** Permissions count, or do not. Refused to callers who could not change permissions afterwards. */
+    /** Sets the access mode. The change is rejected if it would leave the caller unable to change permissions. */
     { $case: "mode"; value: AccessMode }
     | //
-    /** A new role, or one in place of the role with this name. */
+    /** Creates a role, or replaces the role with the same name. */
     { $case: "role"; value: Role }
     | //
-    /** The name of a role that nobody has any more. */
+    /** Deletes the role with this name. The role must not be assigned to any identity. */
     { $case: "deleteRole"; value: string }
     | //
-    /** A new identity, or one in place of the identity with this name, which keeps its tokens. */
+    /** Creates an identity, or replaces the identity with the same name. A replaced identity keeps its tokens. */
     { $case: "identity"; value: Identity }
     | //
-    /** The name of an identity, which goes with its tokens. */
+    /** Deletes the identity with this name, along with its tokens. */
     { $case: "deleteIdentity"; value: string }
     | //
-    /** A new token. */
+    /** Adds an access token. */
     { $case: "token"; value: AccessToken }
     | //
-    /** The id of a token, which is refused from now on. */
+    /** Revokes the access token with this ID. */
     { $case: "revokeToken"; value: string }
     | //
-    /** A bound for a bucket, in place of the one that it has. */
+    /** Sets the quota of a bucket, replacing any existing quota. */
     { $case: "bucketQuota"; value: BucketQuota }
     | undefined;
 }
 
-/** Asks for changes. */
+/** A request to change the access control settings. */
 export interface ChangeAccessRequest {
-  /** In their order. 1 to 1,000. */
+  /** The changes to apply in order, from 1 to 1,000. */
   changes: AccessChange[];
 }
 
-/** The changes are made. */
+/** The result of changing the access control settings. */
 export interface ChangeAccessResponse {
-  /** The number of the cluster map that has them. */
+  /** The map version that includes the changes. */
   mapNumber: number;
 }
 
-/** Asks who the caller is. */
+/** A request for the caller's identity. */
 export interface WhoAmIRequest {
 }
 
-/** Who the caller is. */
+/** The caller's identity. */
 export interface WhoAmIResponse {
-  /** The name of the identity. Empty: none. */
+  /** The name of the identity. It is empty if the caller has none. */
   identity: string;
-  /** The names of its roles. */
+  /** The names of the identity's roles. */
   roles: string[];
-  /** Whether permissions count. */
+  /** Whether permissions are enforced. */
   mode: AccessMode;
-  /** Why the caller is not known. Empty: it is. */
+  /** Why the caller was not recognized. It is empty if the caller was recognized. */
   problem: string;
 }
 
@@ -1719,17 +1732,22 @@ export const WhoAmIResponse: MessageFns<WhoAmIResponse> = {
 };
 
 /**
- * Shows and changes who may do what, while the cluster runs. `kindred access` and `kindred token` call these methods.
+ * Manages identities, roles, access tokens and quotas in a running cluster. The `kindred access` and `kindred token`
+ * commands call these methods.
  *
- * At first everybody may do everything. Callers are known by a token, or by a certificate. A caller who is not known gets UNAUTHENTICATED,
- * and one who lacks a permission PERMISSION_DENIED, with the permission in ErrorDetail.field.
+ * A new cluster allows every caller to do everything. Callers authenticate with an access token or a client
+ * certificate. When permissions are enforced, an unrecognized caller gets `UNAUTHENTICATED`. A caller that lacks a
+ * permission gets `PERMISSION_DENIED`, with the permission in `ErrorDetail.field`.
  */
 export type AccessServiceDefinition = typeof AccessServiceDefinition;
 export const AccessServiceDefinition = {
   name: "AccessService",
   fullName: "kindred.v1.AccessService",
   methods: {
-    /** Shows all roles, identities and tokens. The tokens themselves are not stored, so nobody can show them. */
+    /**
+     * Returns all roles, identities and access tokens. The secrets of the tokens are not stored, so they can't be
+     * returned.
+     */
     getAccess: {
       name: "GetAccess",
       requestType: GetAccessRequest as typeof GetAccessRequest,
@@ -1738,7 +1756,10 @@ export const AccessServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Makes all of some changes, or none. Returns when every member that is up goes by them. A change that was made already is no error. */
+    /**
+     * Applies a list of changes atomically. Returns after every available member has started enforcing them. A change
+     * that is already in effect is not an error.
+     */
     changeAccess: {
       name: "ChangeAccess",
       requestType: ChangeAccessRequest as typeof ChangeAccessRequest,
@@ -1747,7 +1768,7 @@ export const AccessServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Tells callers who they are. Everybody may ask. */
+    /** Returns the identity and roles of the caller. It requires no permission. */
     whoAmI: {
       name: "WhoAmI",
       requestType: WhoAmIRequest as typeof WhoAmIRequest,
@@ -1760,26 +1781,38 @@ export const AccessServiceDefinition = {
 } as const;
 
 export interface AccessServiceImplementation<CallContextExt = {}> {
-  /** Shows all roles, identities and tokens. The tokens themselves are not stored, so nobody can show them. */
+  /**
+   * Returns all roles, identities and access tokens. The secrets of the tokens are not stored, so they can't be
+   * returned.
+   */
   getAccess(request: GetAccessRequest, context: CallContext & CallContextExt): Promise<DeepPartial<GetAccessResponse>>;
-  /** Makes all of some changes, or none. Returns when every member that is up goes by them. A change that was made already is no error. */
+  /**
+   * Applies a list of changes atomically. Returns after every available member has started enforcing them. A change
+   * that is already in effect is not an error.
+   */
   changeAccess(
     request: ChangeAccessRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<ChangeAccessResponse>>;
-  /** Tells callers who they are. Everybody may ask. */
+  /** Returns the identity and roles of the caller. It requires no permission. */
   whoAmI(request: WhoAmIRequest, context: CallContext & CallContextExt): Promise<DeepPartial<WhoAmIResponse>>;
 }
 
 export interface AccessServiceClient<CallOptionsExt = {}> {
-  /** Shows all roles, identities and tokens. The tokens themselves are not stored, so nobody can show them. */
+  /**
+   * Returns all roles, identities and access tokens. The secrets of the tokens are not stored, so they can't be
+   * returned.
+   */
   getAccess(request: DeepPartial<GetAccessRequest>, options?: CallOptions & CallOptionsExt): Promise<GetAccessResponse>;
-  /** Makes all of some changes, or none. Returns when every member that is up goes by them. A change that was made already is no error. */
+  /**
+   * Applies a list of changes atomically. Returns after every available member has started enforcing them. A change
+   * that is already in effect is not an error.
+   */
   changeAccess(
     request: DeepPartial<ChangeAccessRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<ChangeAccessResponse>;
-  /** Tells callers who they are. Everybody may ask. */
+  /** Returns the identity and roles of the caller. It requires no permission. */
   whoAmI(request: DeepPartial<WhoAmIRequest>, options?: CallOptions & CallOptionsExt): Promise<WhoAmIResponse>;
 }
 

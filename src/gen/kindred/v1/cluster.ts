@@ -13,15 +13,21 @@ export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/cluster.proto";
 
-/** The steps of a change. Clients notice none of them. */
+/** The phases of a membership change. They are transparent to clients. */
 export const ChangeStep = {
-  /** CHANGE_STEP_UNSPECIFIED - No change is under way. */
+  /** CHANGE_STEP_UNSPECIFIED - No change is in progress. */
   CHANGE_STEP_UNSPECIFIED: 0,
-  /** CHANGE_STEP_COPY - The new owners of keys copy them. The present owners decide alone. */
+  /** CHANGE_STEP_COPY - The copy phase. The new replicas copy their data, and only the old replicas count toward consistency levels. */
   CHANGE_STEP_COPY: 1,
-  /** CHANGE_STEP_BOTH - Every request needs its level among the present owners, and among the new ones. Lasts seconds. */
+  /**
+   * CHANGE_STEP_BOTH - The joint phase, which lasts a few seconds. Every request must meet its consistency level among both the old
+   * replicas and the new replicas.
+   */
   CHANGE_STEP_BOTH: 2,
-  /** CHANGE_STEP_TIDY - The new owners decide alone. The former ones hand over what they still hold, and delete it. */
+  /**
+   * CHANGE_STEP_TIDY - The cleanup phase. Only the new replicas count toward consistency levels. The old replicas transfer their remaining
+   * data and then delete it.
+   */
   CHANGE_STEP_TIDY: 3,
   UNRECOGNIZED: -1,
 } as const;
@@ -73,17 +79,17 @@ export function changeStepToJSON(object: ChangeStep): string {
   }
 }
 
-/** What a node is to the cluster. */
+/** The membership state of a node. */
 export const MemberState = {
   /** MEMBER_STATE_UNSPECIFIED - Never sent. */
   MEMBER_STATE_UNSPECIFIED: 0,
-  /** MEMBER_STATE_MEMBER - It owns keys. */
+  /** MEMBER_STATE_MEMBER - The node is a member and stores data. */
   MEMBER_STATE_MEMBER: 1,
-  /** MEMBER_STATE_WAITING - It was started with `--join`, and owns nothing until a change adds it. */
+  /** MEMBER_STATE_WAITING - The node was started with `--join`. It stores no data until a membership change adds it. */
   MEMBER_STATE_WAITING: 2,
-  /** MEMBER_STATE_JOINING - The change that is under way adds it. */
+  /** MEMBER_STATE_JOINING - The change in progress is adding the node. */
   MEMBER_STATE_JOINING: 3,
-  /** MEMBER_STATE_LEAVING - The change that is under way removes it. */
+  /** MEMBER_STATE_LEAVING - The change in progress is removing the node. */
   MEMBER_STATE_LEAVING: 4,
   UNRECOGNIZED: -1,
 } as const;
@@ -141,21 +147,24 @@ export function memberStateToJSON(object: MemberState): string {
   }
 }
 
-/** Asks what a change would move. At least one node must be named in the first five fields. */
+/**
+ * A request to plan a membership change. At least one of `add`, `remove`, `replace`, `weights` and `zones` must name a
+ * node.
+ */
 export interface PlanChangeRequest {
-  /** The ids of waiting nodes to add. */
+  /** The IDs of waiting nodes to add. */
   add: string[];
-  /** The ids of members to remove. */
+  /** The IDs of members to remove. */
   remove: string[];
-  /** Members to replace by waiting nodes. */
+  /** The members to replace with waiting nodes. */
   replace: Replacement[];
-  /** New weights by id: 0.1 to 10. */
+  /** New weights by node ID, each from 0.1 to 10. */
   weights: { [key: string]: number };
-  /** New zones by id. */
+  /** New zones by node ID. */
   zones: { [key: string]: string };
   /**
-   * The ids of members that will not come back. The same change must remove or replace them, and the cluster never lets their data
-   * stores in again.
+   * The IDs of members that are permanently lost. The same change must remove or replace them. Their stores can never
+   * rejoin the cluster.
    */
   lost: string[];
 }
@@ -170,188 +179,203 @@ export interface PlanChangeRequest_ZonesEntry {
   value: string;
 }
 
-/** One member that a waiting node replaces. The new node gets the keys of the old one, so no others move. */
+/**
+ * The replacement of one member with a waiting node. The new node takes over the member's partitions, so no other data
+ * moves.
+ */
 export interface Replacement {
-  /** The id of the member. */
+  /** The ID of the member to replace. */
   oldId: string;
-  /** The id of the waiting node. */
+  /** The ID of the waiting node. */
   newId: string;
 }
 
-/** What a change would move. */
+/** The result of planning a membership change. */
 export interface PlanChangeResponse {
   /** The plan. */
   plan: ChangePlan | undefined;
 }
 
-/** A change that can be applied. */
+/** A membership change that is ready to apply. */
 export interface ChangePlan {
-  /** Its name, for ApplyChange. The same change of the same map has the same name, whichever node is asked. */
+  /** The ID to pass to `ApplyChange`. Every node computes the same ID for the same change to the same cluster map. */
   id: string;
-  /** The number of the map that the plan changes. Once the cluster has another map, the plan is refused. */
+  /** The map version that the plan is based on. The plan is rejected if the cluster map has changed since. */
   mapNumber: number;
-  /** How many copies of partitions get another owner. */
+  /** The number of partition copies that move to another node. */
   copiesMoved: number;
-  /** How many copies of partitions there are: Q times N. */
+  /** The total number of partition copies: the number of partitions times the replication factor. */
   copies: number;
-  /** All members, with those that come or go, sorted by id. */
+  /** All members, including joining and leaving nodes, sorted by ID. */
   members: PlannedMember[];
-  /** What to know before the plan is applied, one sentence each. */
+  /** Notes to read before you apply the plan, one sentence each. */
   notes: string[];
 }
 
-/** What a plan means for one node. Counted are its copies of partitions. */
+/** The effect of a plan on one node. */
 export interface PlannedMember {
-  /** The id of the node. */
+  /** The ID of the node. */
   id: string;
-  /** Those that it holds now. */
+  /** The number of partition copies that the node stores now. */
   copiesBefore: number;
-  /** Those that it is to hold. */
+  /** The number of partition copies that the node will store after the change. */
   copiesAfter: number;
-  /** Those that it has to fetch from other nodes. */
+  /** The number of partition copies that the node must fetch from other nodes. */
   copiesReceived: number;
 }
 
-/** Asks to begin a change. */
+/** A request to start a membership change. */
 export interface ApplyChangeRequest {
-  /** ChangePlan.id, of a plan that any node has made. Required. */
+  /** The `ChangePlan.id` of a plan from any node. Required. */
   planId: string;
 }
 
-/** The change has begun. */
+/** The result of starting a membership change. */
 export interface ApplyChangeResponse {
-  /** The number of the map that begins it. */
+  /** The map version that starts the change. */
   mapNumber: number;
 }
 
-/** Asks to take back the change that is under way. */
+/** A request to roll back the change in progress. */
 export interface AbortChangeRequest {
-  /** The ids of joining nodes that will not come back. Nobody waits until they have handed over what they hold. */
+  /** The IDs of joining nodes that are permanently lost. The rollback doesn't wait for them to transfer their data. */
   lost: string[];
 }
 
-/** The change is being taken back. */
+/** The result of starting a rollback. */
 export interface AbortChangeResponse {
-  /** The number of the map that takes it back. */
+  /** The map version that rolls back the change. */
   mapNumber: number;
 }
 
-/** Asks to recover the cluster. */
+/** A request to recover from the loss of a majority of the voters. */
 export interface RecoverClusterRequest {
   /**
-   * The ids of members that will not come back. The cluster never lets their data stores in again, and what only they had is lost. Empty:
-   * voting members have lost their disks, and all members are up.
+   * The IDs of members that are permanently lost. Their stores can never rejoin the cluster, and any data that only
+   * they held is lost. Leave the list empty if voters have lost their disks but all members are up.
    */
   lost: string[];
-  /** The cluster's name, as a confirmation. Required. */
+  /** The name of the cluster, as a confirmation. Required. */
   confirm: string;
 }
 
-/** Changes are possible again. What is left is counted for the buckets with the fewest copies. */
+/** The result of a recovery. The counts describe the buckets with the lowest replication factor. */
 export interface RecoverClusterResponse {
-  /** The number of the map that recovers the cluster. It is far greater than the one before. */
+  /** The map version that recovers the cluster. It is much greater than the previous version. */
   mapNumber: number;
-  /** The ids of the members that vote on maps now. */
+  /** The IDs of the new voters. */
   deciders: string[];
-  /** How many copies of each key these buckets had. */
+  /** The replication factor of those buckets. */
   copies: number;
-  /** How many partitions the keys are in. */
+  /** The total number of partitions. */
   partitions: number;
-  /** Partitions of which one copy is left. */
+  /** The number of partitions that have one surviving replica. */
   partitionsWithOneCopy: number;
-  /** Partitions of which no copy is left: their keys are lost. */
+  /** The number of partitions that have no surviving replica. Their keys are lost. */
   partitionsWithoutCopy: number;
 }
 
-/** Asks for the members and the change. */
+/** A request for the membership status. */
 export interface GetClusterStatusRequest {
 }
 
-/** The members and the change. */
+/** The membership status. */
 export interface GetClusterStatusResponse {
-  /** The cluster, as the answering node sees it. */
+  /** The status as the responding node sees it. */
   status: ClusterStatus | undefined;
 }
 
-/** The members of a cluster, and how they change. */
+/** The members of a cluster and the progress of its latest change. */
 export interface ClusterStatus {
-  /** The cluster's name. */
+  /** The name of the cluster. */
   clusterId: string;
-  /** The number of the map, which says who owns which keys. Every step of a change makes a new one. */
+  /** The current map version. Each phase of a change creates a new version. */
   mapNumber: number;
-  /** The members and the waiting nodes, sorted by id. */
+  /** The members and the waiting nodes, sorted by ID. */
   members: ClusterMember[];
-  /** The change that the answering node saw last, also after it has ended. Unset: none since the node started. */
+  /**
+   * The latest change that the responding node has seen, even if it has ended. It is unset if the node has seen no
+   * change since it started.
+   */
   change:
     | ClusterChange
     | undefined;
-  /** Why the change does not go on yet, one sentence for each reason. Empty: no change is under way, or its next step is due. */
+  /**
+   * What the change is waiting for, one sentence for each reason. The list is empty if no change is in progress or the
+   * next phase is ready to start.
+   */
   waitsFor: string[];
-  /** Buckets that were deleted, and of which members may still hold keys. Their names are not free yet. */
+  /** Deleted buckets whose keys may still be stored on some members. Their names can't be reused yet. */
   droppedBuckets: string[];
 }
 
-/** One node. */
+/** A member or a waiting node. */
 export interface ClusterMember {
-  /** The id of the node. */
+  /** The ID of the node. */
   id: string;
-  /** What it is to the cluster. */
+  /** The membership state of the node. */
   state: MemberState;
-  /** Where clients reach it: "host:port". */
+  /** The address for clients, as `host:port`. */
   address: string;
-  /** Where other nodes reach it: "host:port". */
+  /** The address for other nodes, as `host:port`. */
   peerAddress: string;
-  /** What it shares its fate with: a host, a rack, an availability zone. */
+  /** The zone of the node, such as a host, a rack or an availability zone. */
   zone: string;
-  /** How many keys it takes in relation to other nodes. */
+  /** The node's share of the data relative to other nodes. */
   weight: number;
-  /** The share of all keys of which it holds a replica: 0 to 1. Of a joining node: the share that it is to hold. */
+  /**
+   * The fraction of all keys for which the node is a replica, from 0 to 1. For a joining node, it is the fraction after
+   * the change.
+   */
   ownedFraction: number;
-  /** Whether it votes on the next map. */
+  /** Whether the node is a voter. */
   decides: boolean;
-  /** How far it is with its part of the change. Unset: no change is under way, or it did not answer. */
+  /** The node's progress in the current change. It is unset if no change is in progress or the node didn't respond. */
   progress: MemberProgress | undefined;
 }
 
-/** How far a node is with its part of a change. */
+/** The progress of one node in a change. */
 export interface MemberProgress {
-  /** Whether it has done its part of the present step. */
+  /** Whether the node has finished its work for the current phase. */
   done: boolean;
-  /** How many partitions it has to copy or to hand over. */
+  /** The number of partitions that the node must copy or transfer. */
   partitions: number;
-  /** How many of these are done. */
+  /** The number of those partitions that are finished. */
   partitionsDone: number;
-  /** How many records it has copied or handed over in this change. */
+  /** The number of records that the node has copied or transferred in this change. */
   records: number;
-  /** How many bytes these had. */
+  /** The size of those records in bytes. */
   bytes: number;
 }
 
-/** A change of the members. */
+/** A change to the members or to a bucket's replication factor. */
 export interface ClusterChange {
-  /** Whether it goes on. */
+  /** Whether the change is running, complete or rolled back. */
   state: ClusterChange_State;
-  /** How far it is. Unspecified once it has ended. */
+  /** The current phase. It is unspecified after the change has ended. */
   step: ChangeStep;
-  /** The number of its newest map. */
+  /** The latest map version of the change. */
   mapNumber: number;
-  /** How long it has taken, since the answering node heard of it. Unset: the answering node has just started. */
+  /**
+   * How long the change has taken, measured from when the responding node learned of it. It is unset if that node has
+   * just started.
+   */
   duration:
     | Duration
     | undefined;
-  /** The buckets that get another number of copies. Empty once the change has ended. */
+  /** The buckets whose replication factor is changing. The list is empty after the change has ended. */
   buckets: BucketCopies[];
 }
 
-/** Whether it goes on. */
+/** The state of a change. */
 export const ClusterChange_State = {
   /** STATE_UNSPECIFIED - Never sent. */
   STATE_UNSPECIFIED: 0,
-  /** STATE_RUNNING - It is under way. */
+  /** STATE_RUNNING - The change is in progress. */
   STATE_RUNNING: 1,
-  /** STATE_DONE - It has ended as planned. */
+  /** STATE_DONE - The change completed as planned. */
   STATE_DONE: 2,
-  /** STATE_ABORTED - It was taken back. */
+  /** STATE_ABORTED - The change was rolled back. */
   STATE_ABORTED: 3,
   UNRECOGNIZED: -1,
 } as const;
@@ -403,23 +427,23 @@ export function clusterChange_StateToJSON(object: ClusterChange_State): string {
   }
 }
 
-/** How many copies of its keys a bucket has before a change and after it. */
+/** The replication factor of a bucket before and after a change. */
 export interface BucketCopies {
   /** The name of the bucket. */
   name: string;
-  /** Copies of each key before the change. */
+  /** The replication factor before the change. */
   copiesBefore: number;
-  /** Copies of each key after it. */
+  /** The replication factor after the change. */
   copiesAfter: number;
 }
 
-/** Asks to create a bucket. */
+/** A request to create a bucket. */
 export interface CreateBucketRequest {
-  /** Its name. Required. */
+  /** The name of the bucket. Required. */
   name: string;
   /**
-   * Its settings, with the names and values of a configuration file: "ttl_ms" and "1800000". Those that are left out have their
-   * defaults.
+   * The settings of the bucket, with the same names and values as in a configuration file. For example, map `ttl_ms` to
+   * `1800000`. Omitted settings use their defaults.
    */
   settings: { [key: string]: string };
 }
@@ -429,19 +453,20 @@ export interface CreateBucketRequest_SettingsEntry {
   value: string;
 }
 
-/** The bucket can be used. */
+/** The result of creating a bucket, which is now ready for use. */
 export interface CreateBucketResponse {
-  /** The number of the map that has it. */
+  /** The map version that includes the bucket. */
   mapNumber: number;
 }
 
-/** Asks to change the settings of a bucket. */
+/** A request to change the settings of a bucket. */
 export interface UpdateBucketRequest {
-  /** Its name. Required. */
+  /** The name of the bucket. Required. */
   name: string;
   /**
-   * What is to change, as in CreateBucketRequest. An empty value brings back the default. "conflict_policy" cannot change. Another
-   * "replication" begins a change, in which keys are copied or dropped.
+   * The settings to change, in the format of `CreateBucketRequest.settings`. An empty value restores the default. You
+   * can't change `conflict_policy`. Changing `replication` starts a change that copies keys to new replicas or removes
+   * them from old ones.
    */
   settings: { [key: string]: string };
 }
@@ -451,52 +476,62 @@ export interface UpdateBucketRequest_SettingsEntry {
   value: string;
 }
 
-/** The settings are in use. */
+/** The result of changing a bucket's settings, which are now in effect. */
 export interface UpdateBucketResponse {
-  /** The number of the map that has them. */
+  /** The map version that includes the new settings. */
   mapNumber: number;
-  /** Whether the bucket is getting another number of copies. GetClusterStatus shows how far that is, and AbortChange takes it back. */
+  /**
+   * Whether the request started a change of the replication factor. Use `GetClusterStatus` to follow the change, or
+   * `AbortChange` to roll it back.
+   */
   isCopied: boolean;
 }
 
-/** Asks to delete a bucket. */
+/** A request to delete a bucket. */
 export interface DeleteBucketRequest {
-  /** Its name. Required, and never "default". */
+  /** The name of the bucket. Required. The bucket `default` can't be deleted. */
   name: string;
 }
 
-/** The bucket is deleted. Members drop its keys in the background. */
+/** The result of deleting a bucket. The members remove its keys in the background. */
 export interface DeleteBucketResponse {
-  /** The number of the map that has it no more. */
+  /** The map version that removes the bucket. */
   mapNumber: number;
 }
 
-/** Asks for the configuration. */
+/** A request for the current configuration. */
 export interface ExportConfigurationRequest {
 }
 
-/** The configuration. */
+/** The current configuration. */
 export interface ExportConfigurationResponse {
-  /** The sections `cluster`, `members` and `buckets` of a configuration file, as JSON, which is YAML, too. */
+  /**
+   * The `cluster`, `members` and `buckets` sections of a configuration file. The text is JSON, which is also valid
+   * YAML.
+   */
   configuration: string;
-  /** A revision above all that the partitions of this node have issued. Keep it with a backup, and pass it to AdvanceRevisions. */
+  /**
+   * A revision greater than any that this node's partitions have issued. Store it with a backup, and pass it to
+   * `AdvanceRevisions` before you restore.
+   */
   recentRevision?: number | undefined;
 }
 
-/** Asks the cluster to skip the revisions that another cluster has used. */
+/** A request to skip the revisions that another cluster has used. */
 export interface AdvanceRevisionsRequest {
-  /** The bucket that you are about to restore. It does not have to exist yet. Default: the bucket "default". */
+  /** The bucket that you are about to restore. It doesn't have to exist yet. Default: the bucket `default`. */
   bucket: string;
   /**
-   * The greatest revision that you know of, such as ExportConfigurationResponse.recent_revision of the other cluster. The cluster adds a margin, and
-   * also applies a lower bound that grows with the current time. Default: 0, only that lower bound.
+   * The greatest revision that you know of, such as the other cluster's `ExportConfigurationResponse.recent_revision`.
+   * The cluster adds a margin, and also applies a lower bound that grows with the current time. Default: 0, which
+   * applies only that lower bound.
    */
   minRevision: number;
 }
 
-/** Reports where revisions continue. */
+/** The result of advancing the revisions. */
 export interface AdvanceRevisionsResponse {
-  /** Every later revision is greater than this one. It stops at about 3.9e15, even if `min_revision` is greater. */
+  /** Every later revision is greater than this number. It is capped at about 3.9e15, even if `min_revision` is greater. */
   revisionFloor: number;
 }
 
@@ -3765,18 +3800,20 @@ export const AdvanceRevisionsResponse: MessageFns<AdvanceRevisionsResponse> = {
 };
 
 /**
- * Adds, removes and replaces nodes, and creates buckets, while clients read and write. For the members, an operator first plans a change, which shows what it would
- * move, and then applies the plan. `kindred cluster` calls these methods.
+ * Adds, removes and replaces nodes and manages buckets while the cluster serves requests. To change the members, first
+ * plan the change to see what data it would move, and then apply the plan. The `kindred cluster` and `kindred bucket`
+ * commands call these methods.
  *
- * What can never be carried out is INVALID_ARGUMENT, and what the cluster cannot do now is FAILED_PRECONDITION. When too few members
- * answer, a method that changes something ends with ABORTED, because the change may still begin. The message says what to do.
+ * A request that can never succeed fails with `INVALID_ARGUMENT`, and one that the cluster can't execute in its current
+ * state fails with `FAILED_PRECONDITION`. If too few members respond, a method that changes the cluster fails with
+ * `ABORTED`, because the change may still start. The error message says what to do.
  */
 export type ClusterServiceDefinition = typeof ClusterServiceDefinition;
 export const ClusterServiceDefinition = {
   name: "ClusterService",
   fullName: "kindred.v1.ClusterService",
   methods: {
-    /** Shows what a change would move, and changes nothing. */
+    /** Plans a membership change and reports what data it would move. It doesn't change the cluster. */
     planChange: {
       name: "PlanChange",
       requestType: PlanChangeRequest as typeof PlanChangeRequest,
@@ -3785,7 +3822,10 @@ export const ClusterServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Begins the change that a plan describes, and returns when the cluster has agreed to it. The change then goes on by itself. */
+    /**
+     * Starts a planned membership change. Returns after the cluster has agreed to the change, which then continues in the
+     * background.
+     */
     applyChange: {
       name: "ApplyChange",
       requestType: ApplyChangeRequest as typeof ApplyChangeRequest,
@@ -3794,7 +3834,10 @@ export const ClusterServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Takes back the change that is under way. Possible until the new owners decide alone (CHANGE_STEP_TIDY). */
+    /**
+     * Rolls back the change in progress. You can't abort a change after it reaches the cleanup phase
+     * (`CHANGE_STEP_TIDY`).
+     */
     abortChange: {
       name: "AbortChange",
       requestType: AbortChangeRequest as typeof AbortChangeRequest,
@@ -3804,8 +3847,9 @@ export const ClusterServiceDefinition = {
       options: {},
     },
     /**
-     * Makes changes possible again when most of the members that vote on maps are lost for good. All other members must be up, and agree on
-     * who votes from now on. Moves no data: a change has to replace the lost members afterwards.
+     * Chooses new voters after a majority of the voters is permanently lost, so that the cluster map can change again.
+     * All surviving members must be up and agree on the new voters. Recovery moves no data, so replace the lost members
+     * with a membership change afterward.
      */
     recoverCluster: {
       name: "RecoverCluster",
@@ -3815,7 +3859,7 @@ export const ClusterServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Shows the members, the nodes that wait to be added, and how far the change is. */
+    /** Returns the members, the nodes that are waiting to join, and the progress of the current change. */
     getClusterStatus: {
       name: "GetClusterStatus",
       requestType: GetClusterStatusRequest as typeof GetClusterStatusRequest,
@@ -3824,7 +3868,7 @@ export const ClusterServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Creates a bucket, and returns when every member that is up has it. */
+    /** Creates a bucket. Returns after every available member has the bucket. */
     createBucket: {
       name: "CreateBucket",
       requestType: CreateBucketRequest as typeof CreateBucketRequest,
@@ -3833,7 +3877,7 @@ export const ClusterServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Changes the settings of a bucket, and returns when every member that is up has them. */
+    /** Changes the settings of a bucket. Returns after every available member has the new settings. */
     updateBucket: {
       name: "UpdateBucket",
       requestType: UpdateBucketRequest as typeof UpdateBucketRequest,
@@ -3842,7 +3886,10 @@ export const ClusterServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Deletes a bucket with all its keys, for good. Returns when every member that is up refuses reads and writes of it. */
+    /**
+     * Permanently deletes a bucket and all its keys. Returns after every available member has started rejecting reads and
+     * writes for the bucket.
+     */
     deleteBucket: {
       name: "DeleteBucket",
       requestType: DeleteBucketRequest as typeof DeleteBucketRequest,
@@ -3851,7 +3898,7 @@ export const ClusterServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Shows the members and buckets as a configuration file says them. */
+    /** Returns the current members and buckets in the format of a configuration file. */
     exportConfiguration: {
       name: "ExportConfiguration",
       requestType: ExportConfigurationRequest as typeof ExportConfigurationRequest,
@@ -3861,9 +3908,10 @@ export const ClusterServiceDefinition = {
       options: {},
     },
     /**
-     * Makes all later revisions and fencing tokens of linearizable keys greater than those of the cluster that a backup came from. Call it before
-     * you restore a linearizable bucket, even an empty one. It is safe to retry. All linearizable buckets elect new leaders, so writes that are in
-     * flight may end with an unknown outcome. Requires the operate permission for the bucket.
+     * Makes all later revisions and fencing tokens of linearizable keys greater than those of the cluster that a backup
+     * came from. Call it before you restore a linearizable bucket, even an empty one. It is safe to retry. All
+     * linearizable buckets elect new leaders, so writes that are in flight may end with an unknown outcome. Requires the
+     * `operate` permission for the bucket.
      */
     advanceRevisions: {
       name: "AdvanceRevisions",
@@ -3877,58 +3925,69 @@ export const ClusterServiceDefinition = {
 } as const;
 
 export interface ClusterServiceImplementation<CallContextExt = {}> {
-  /** Shows what a change would move, and changes nothing. */
+  /** Plans a membership change and reports what data it would move. It doesn't change the cluster. */
   planChange(
     request: PlanChangeRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<PlanChangeResponse>>;
-  /** Begins the change that a plan describes, and returns when the cluster has agreed to it. The change then goes on by itself. */
+  /**
+   * Starts a planned membership change. Returns after the cluster has agreed to the change, which then continues in the
+   * background.
+   */
   applyChange(
     request: ApplyChangeRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<ApplyChangeResponse>>;
-  /** Takes back the change that is under way. Possible until the new owners decide alone (CHANGE_STEP_TIDY). */
+  /**
+   * Rolls back the change in progress. You can't abort a change after it reaches the cleanup phase
+   * (`CHANGE_STEP_TIDY`).
+   */
   abortChange(
     request: AbortChangeRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<AbortChangeResponse>>;
   /**
-   * Makes changes possible again when most of the members that vote on maps are lost for good. All other members must be up, and agree on
-   * who votes from now on. Moves no data: a change has to replace the lost members afterwards.
+   * Chooses new voters after a majority of the voters is permanently lost, so that the cluster map can change again.
+   * All surviving members must be up and agree on the new voters. Recovery moves no data, so replace the lost members
+   * with a membership change afterward.
    */
   recoverCluster(
     request: RecoverClusterRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<RecoverClusterResponse>>;
-  /** Shows the members, the nodes that wait to be added, and how far the change is. */
+  /** Returns the members, the nodes that are waiting to join, and the progress of the current change. */
   getClusterStatus(
     request: GetClusterStatusRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<GetClusterStatusResponse>>;
-  /** Creates a bucket, and returns when every member that is up has it. */
+  /** Creates a bucket. Returns after every available member has the bucket. */
   createBucket(
     request: CreateBucketRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<CreateBucketResponse>>;
-  /** Changes the settings of a bucket, and returns when every member that is up has them. */
+  /** Changes the settings of a bucket. Returns after every available member has the new settings. */
   updateBucket(
     request: UpdateBucketRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<UpdateBucketResponse>>;
-  /** Deletes a bucket with all its keys, for good. Returns when every member that is up refuses reads and writes of it. */
+  /**
+   * Permanently deletes a bucket and all its keys. Returns after every available member has started rejecting reads and
+   * writes for the bucket.
+   */
   deleteBucket(
     request: DeleteBucketRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<DeleteBucketResponse>>;
-  /** Shows the members and buckets as a configuration file says them. */
+  /** Returns the current members and buckets in the format of a configuration file. */
   exportConfiguration(
     request: ExportConfigurationRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<ExportConfigurationResponse>>;
   /**
-   * Makes all later revisions and fencing tokens of linearizable keys greater than those of the cluster that a backup came from. Call it before
-   * you restore a linearizable bucket, even an empty one. It is safe to retry. All linearizable buckets elect new leaders, so writes that are in
-   * flight may end with an unknown outcome. Requires the operate permission for the bucket.
+   * Makes all later revisions and fencing tokens of linearizable keys greater than those of the cluster that a backup
+   * came from. Call it before you restore a linearizable bucket, even an empty one. It is safe to retry. All
+   * linearizable buckets elect new leaders, so writes that are in flight may end with an unknown outcome. Requires the
+   * `operate` permission for the bucket.
    */
   advanceRevisions(
     request: AdvanceRevisionsRequest,
@@ -3937,58 +3996,69 @@ export interface ClusterServiceImplementation<CallContextExt = {}> {
 }
 
 export interface ClusterServiceClient<CallOptionsExt = {}> {
-  /** Shows what a change would move, and changes nothing. */
+  /** Plans a membership change and reports what data it would move. It doesn't change the cluster. */
   planChange(
     request: DeepPartial<PlanChangeRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<PlanChangeResponse>;
-  /** Begins the change that a plan describes, and returns when the cluster has agreed to it. The change then goes on by itself. */
+  /**
+   * Starts a planned membership change. Returns after the cluster has agreed to the change, which then continues in the
+   * background.
+   */
   applyChange(
     request: DeepPartial<ApplyChangeRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<ApplyChangeResponse>;
-  /** Takes back the change that is under way. Possible until the new owners decide alone (CHANGE_STEP_TIDY). */
+  /**
+   * Rolls back the change in progress. You can't abort a change after it reaches the cleanup phase
+   * (`CHANGE_STEP_TIDY`).
+   */
   abortChange(
     request: DeepPartial<AbortChangeRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<AbortChangeResponse>;
   /**
-   * Makes changes possible again when most of the members that vote on maps are lost for good. All other members must be up, and agree on
-   * who votes from now on. Moves no data: a change has to replace the lost members afterwards.
+   * Chooses new voters after a majority of the voters is permanently lost, so that the cluster map can change again.
+   * All surviving members must be up and agree on the new voters. Recovery moves no data, so replace the lost members
+   * with a membership change afterward.
    */
   recoverCluster(
     request: DeepPartial<RecoverClusterRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<RecoverClusterResponse>;
-  /** Shows the members, the nodes that wait to be added, and how far the change is. */
+  /** Returns the members, the nodes that are waiting to join, and the progress of the current change. */
   getClusterStatus(
     request: DeepPartial<GetClusterStatusRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<GetClusterStatusResponse>;
-  /** Creates a bucket, and returns when every member that is up has it. */
+  /** Creates a bucket. Returns after every available member has the bucket. */
   createBucket(
     request: DeepPartial<CreateBucketRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<CreateBucketResponse>;
-  /** Changes the settings of a bucket, and returns when every member that is up has them. */
+  /** Changes the settings of a bucket. Returns after every available member has the new settings. */
   updateBucket(
     request: DeepPartial<UpdateBucketRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<UpdateBucketResponse>;
-  /** Deletes a bucket with all its keys, for good. Returns when every member that is up refuses reads and writes of it. */
+  /**
+   * Permanently deletes a bucket and all its keys. Returns after every available member has started rejecting reads and
+   * writes for the bucket.
+   */
   deleteBucket(
     request: DeepPartial<DeleteBucketRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<DeleteBucketResponse>;
-  /** Shows the members and buckets as a configuration file says them. */
+  /** Returns the current members and buckets in the format of a configuration file. */
   exportConfiguration(
     request: DeepPartial<ExportConfigurationRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<ExportConfigurationResponse>;
   /**
-   * Makes all later revisions and fencing tokens of linearizable keys greater than those of the cluster that a backup came from. Call it before
-   * you restore a linearizable bucket, even an empty one. It is safe to retry. All linearizable buckets elect new leaders, so writes that are in
-   * flight may end with an unknown outcome. Requires the operate permission for the bucket.
+   * Makes all later revisions and fencing tokens of linearizable keys greater than those of the cluster that a backup
+   * came from. Call it before you restore a linearizable bucket, even an empty one. It is safe to retry. All
+   * linearizable buckets elect new leaders, so writes that are in flight may end with an unknown outcome. Requires the
+   * `operate` permission for the bucket.
    */
   advanceRevisions(
     request: DeepPartial<AdvanceRevisionsRequest>,

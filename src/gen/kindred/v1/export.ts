@@ -15,90 +15,109 @@ export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/export.proto";
 
-/** Asks for what is stored. */
+/** A request to export records. */
 export interface ExportRequest {
-  /** Which keys. Required. */
+  /** The keys to export. Required. */
   range:
     | KeyRange
     | undefined;
   /**
-   * Where to go on: ExportResponse.resume_token of an export of the same range. At most 2 KiB. Another one: INVALID_ARGUMENT + RESUME_INVALID.
-   * Default: empty, from the start.
+   * The `ExportResponse.resume_token` from which to continue, at most 2 KiB. It must come from an export of the same
+   * range. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which starts at the
+   * beginning.
    */
   resumeToken: Uint8Array;
 }
 
-/** Some records. The last message has `done`. A stream that ends without it was broken off, and what came is good: go on with the last token. */
+/**
+ * One page of an export. The last message has `done`. If the stream ends without it, the export was interrupted: the
+ * records that you received are valid, and you can continue from the last resume token.
+ */
 export interface ExportResponse {
-  /** At most 256 KiB, or one larger record. May be empty: the message then only tells how far the export is. */
+  /**
+   * The records, at most 256 KiB in total unless a single record is larger. A message without records only reports
+   * progress.
+   */
   records: ExportedRecord[];
-  /** Goes on behind the last record of this message. Always set, and valid as long as the cluster lives. */
+  /**
+   * A token that continues the export after the last record of this message. It is always set and stays valid for the
+   * lifetime of the cluster.
+   */
   resumeToken: Uint8Array;
-  /** How much of the bucket is done, from 0 to 1. */
+  /** The fraction of the bucket that has been exported, from 0 to 1. */
   progress: number;
-  /** All records were sent. */
+  /** Whether all records have been sent. */
   done: boolean;
 }
 
-/** All that is stored under one key. `kindred export` writes one a line, in protobuf's JSON form. */
+/** Everything that is stored for one key. `kindred export` writes one record per line in the protobuf JSON format. */
 export interface ExportedRecord {
   /** The key. Required. */
   key:
     | Key
     | undefined;
   /**
-   * All writes of the key that were ever seen. Required: without it, what they have replaced could come back. An entry with the counter
-   * 9007199254740991 stands for all writes of its epoch and of the epochs before.
+   * The vector clock of all writes that the key has seen. Required, because replaced versions could reappear without
+   * it. An entry with the counter 9007199254740991 covers all writes of its epoch and of earlier epochs.
    */
   clock:
     | VectorClock
     | undefined;
-  /** Ascending by dot, with deletions and expired values. At the end, if there is one, the value that merges by itself. */
+  /**
+   * The versions, including deletions and expired values, in ascending order of their dots. If the key has a CRDT, it
+   * comes last.
+   */
   versions: ExportedVersion[];
 }
 
-/** One version as it is stored. */
+/** One version in its stored form. */
 export interface ExportedVersion {
-  /** What Get shows of it. An expired value is still there. */
+  /** The version as `Get` returns it, except that an expired value is still included. */
   version:
     | Version
     | undefined;
-  /** The request id of its write: 16 bytes. Default: empty, none. */
+  /** The 16-byte request ID of the write. It is empty if the write had none. */
   requestId: Uint8Array;
   /**
-   * Of a value that merges by itself: all that replicas store of it. Import takes this, and refuses a record whose `version` says something
-   * else. Default: empty.
+   * The complete internal state of a CRDT. An import uses this state, and rejects the record if `version` doesn't match
+   * it. It is empty for other versions.
    */
   mergeState: Uint8Array;
 }
 
-/** Some records to merge into what is stored. */
+/** A group of records to import. */
 export interface ImportRequest {
-  /** 1 to 1,000 records, of any buckets. The message has at most 4 MiB. */
+  /** The records, from 1 to 1,000, in a message of at most 4 MiB. They can belong to different buckets. */
   records: ExportedRecord[];
-  /** In place of `records`: a piece of one record that has more than 4 MiB. The pieces of its encoded ExportedRecord follow each other. */
+  /**
+   * One piece of a record that is larger than 4 MiB, sent instead of `records`. Split the encoded `ExportedRecord` into
+   * pieces and send them in consecutive messages.
+   */
   piece: Uint8Array;
-  /** There are more pieces of the record. Default: false, it is complete. */
+  /** Whether more pieces of the record follow. Default: false, which means that the record is complete. */
   continues: boolean;
 }
 
-/** What became of them. There is one answer for each request, in order. */
+/** The result of one `ImportRequest`. The server sends one response for each request, in order. */
 export interface ImportResponse {
-  /** How many are part of what is stored now. */
+  /** The number of records that the stored data now includes. */
   merged: number;
-  /** Of those, how many were part of it before. */
+  /** The number of merged records that the stored data already included. */
   contained: number;
-  /** Keys of linearizable buckets that have another value, which stays. Such values cannot be merged. */
+  /**
+   * The number of linearizable keys that already had a different value. Such values can't be merged, so the existing
+   * value was kept.
+   */
   kept: number;
-  /** Those that were not merged. They can be sent again. */
+  /** The records that were not merged. You can safely send them again. */
   failures: ImportFailure[];
 }
 
-/** A record that was not merged, or perhaps not by all replicas that its bucket asks for. */
+/** A record that was not merged, or that may have reached fewer replicas than its bucket requires. */
 export interface ImportFailure {
-  /** Which record: its position in ImportRequest.records, from 0. */
+  /** The zero-based position of the record in `ImportRequest.records`. */
   index: number;
-  /** Why. */
+  /** The error. */
   status: ItemStatus | undefined;
 }
 
@@ -842,8 +861,8 @@ export const ImportFailure: MessageFns<ImportFailure> = {
 };
 
 /**
- * Takes records out of a cluster with all that replicas store of them, and brings them into another one, or back. `kindred export`, `import`,
- * `backup` and `restore` call it.
+ * Exports complete records from a cluster, and imports them into the same cluster or another one. The `kindred export`,
+ * `kindred import`, `kindred backup` and `kindred restore` commands call these methods.
  */
 export type ExportServiceDefinition = typeof ExportServiceDefinition;
 export const ExportServiceDefinition = {
@@ -851,9 +870,12 @@ export const ExportServiceDefinition = {
   fullName: "kindred.v1.ExportService",
   methods: {
     /**
-     * Sends all that is stored in a bucket: siblings, clocks, deletions and expired values, each key as a quorum of its replicas holds it. May be
-     * broken off at any time, and resumed through any node. It is no snapshot: what is written meanwhile may be in it or not, key by key. Writes at
-     * ONE or ANY may be missing until they have reached a quorum. Takes the permissions read and inspect for the bucket.
+     * Streams the complete records of a bucket, including siblings, vector clocks, deletions and expired values. Each key
+     * is read from a quorum of its replicas. Requires the `read` and `inspect` permissions for the bucket.
+     *
+     * You can interrupt an export at any time and resume it through any node. An export is not a snapshot: each key that
+     * is written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing until they have
+     * reached a quorum.
      */
     export: {
       name: "Export",
@@ -864,8 +886,9 @@ export const ExportServiceDefinition = {
       options: {},
     },
     /**
-     * Merges records into what is stored, as a repair does, at the level that their bucket asks of writes. So they may be sent again, and while
-     * clients write. What a key has seen since the export stays. Takes the permissions write, delete and operate for the bucket.
+     * Merges records into the stored data in the same way as a repair, at the bucket's default write level. You can
+     * safely import a record twice, or while clients are writing. Writes that a key has received since the export are
+     * preserved. Requires the `write`, `delete` and `operate` permissions for the bucket.
      */
     import: {
       name: "Import",
@@ -880,17 +903,21 @@ export const ExportServiceDefinition = {
 
 export interface ExportServiceImplementation<CallContextExt = {}> {
   /**
-   * Sends all that is stored in a bucket: siblings, clocks, deletions and expired values, each key as a quorum of its replicas holds it. May be
-   * broken off at any time, and resumed through any node. It is no snapshot: what is written meanwhile may be in it or not, key by key. Writes at
-   * ONE or ANY may be missing until they have reached a quorum. Takes the permissions read and inspect for the bucket.
+   * Streams the complete records of a bucket, including siblings, vector clocks, deletions and expired values. Each key
+   * is read from a quorum of its replicas. Requires the `read` and `inspect` permissions for the bucket.
+   *
+   * You can interrupt an export at any time and resume it through any node. An export is not a snapshot: each key that
+   * is written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing until they have
+   * reached a quorum.
    */
   export(
     request: ExportRequest,
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<ExportResponse>>;
   /**
-   * Merges records into what is stored, as a repair does, at the level that their bucket asks of writes. So they may be sent again, and while
-   * clients write. What a key has seen since the export stays. Takes the permissions write, delete and operate for the bucket.
+   * Merges records into the stored data in the same way as a repair, at the bucket's default write level. You can
+   * safely import a record twice, or while clients are writing. Writes that a key has received since the export are
+   * preserved. Requires the `write`, `delete` and `operate` permissions for the bucket.
    */
   import(
     request: AsyncIterable<ImportRequest>,
@@ -900,14 +927,18 @@ export interface ExportServiceImplementation<CallContextExt = {}> {
 
 export interface ExportServiceClient<CallOptionsExt = {}> {
   /**
-   * Sends all that is stored in a bucket: siblings, clocks, deletions and expired values, each key as a quorum of its replicas holds it. May be
-   * broken off at any time, and resumed through any node. It is no snapshot: what is written meanwhile may be in it or not, key by key. Writes at
-   * ONE or ANY may be missing until they have reached a quorum. Takes the permissions read and inspect for the bucket.
+   * Streams the complete records of a bucket, including siblings, vector clocks, deletions and expired values. Each key
+   * is read from a quorum of its replicas. Requires the `read` and `inspect` permissions for the bucket.
+   *
+   * You can interrupt an export at any time and resume it through any node. An export is not a snapshot: each key that
+   * is written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing until they have
+   * reached a quorum.
    */
   export(request: DeepPartial<ExportRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<ExportResponse>;
   /**
-   * Merges records into what is stored, as a repair does, at the level that their bucket asks of writes. So they may be sent again, and while
-   * clients write. What a key has seen since the export stays. Takes the permissions write, delete and operate for the bucket.
+   * Merges records into the stored data in the same way as a repair, at the bucket's default write level. You can
+   * safely import a record twice, or while clients are writing. Writes that a key has received since the export are
+   * preserved. Requires the `write`, `delete` and `operate` permissions for the bucket.
    */
   import(
     request: AsyncIterable<DeepPartial<ImportRequest>>,
