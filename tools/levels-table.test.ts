@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { answersNeeded, type ConsistencyLevel } from '../src/core/coordinator/consistency-level.ts';
 
 const page = readFileSync(new URL('../docs/concepts/consistency.md', import.meta.url), 'utf8');
-const table = page.slice(page.indexOf('## Levels'), page.indexOf('## Siblings'));
+const table = page.slice(page.indexOf('## Levels'), page.indexOf('## Choose your levels'));
 
 const levels: readonly ConsistencyLevel[] = [
   'any',
@@ -19,7 +19,7 @@ const levels: readonly ConsistencyLevel[] = [
   'each-quorum',
 ];
 
-/** Rows whose first cell names levels: the levels, and the numbers of the cell in `column`. */
+/** Rows whose first cell names levels: the levels, and the number of the cell in `column`. */
 function rowsOf(column: number): Map<string, { readonly count: number; readonly row: string }> {
   const rows = new Map<string, { readonly count: number; readonly row: string }>();
   for (const row of table.match(/^\| `[A-Z_]+`.*\|$/gm) ?? []) {
@@ -27,8 +27,8 @@ function rowsOf(column: number): Map<string, { readonly count: number; readonly 
     const names = [...(cells[1] as string).matchAll(/`([A-Z_]+)`/g)].map((match) => match[1] as string);
     // "floor(N/2) + 1 = 2": the last number is the one for N = 3.
     const cell = (cells[column] as string).replace(/^.*= /, '');
-    const numbers = [...cell.matchAll(/\d+/g)].map((match) => Number(match[0]));
-    for (const [index, name] of names.entries()) rows.set(name, { count: numbers[index] as number, row });
+    const count = Number.parseInt(cell, 10);
+    for (const name of names) rows.set(name, { count, row });
   }
   return rows;
 }

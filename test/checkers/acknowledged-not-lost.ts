@@ -1,5 +1,5 @@
 /**
- * Promise 1 (docs/concepts/consistency.md, "What is promised"): a write that was acknowledged and that nothing superseded is read
+ * Promise 1 (docs/concepts/consistency.md, "Guarantees"): a write that was acknowledged and that nothing superseded is read
  * after the faults, and is on every replica at rest.
  *
  * Gone is legitimate where a write that is still there, or was itself superseded by one that is, had seen it. Who saw what is

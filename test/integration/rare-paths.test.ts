@@ -104,7 +104,7 @@ test('writes count once and are read back, whatever rare paths are taken', async
           };
           await again((times) => put(pick(index + round + times), operation));
           // At ALL: a refused attempt may have left its version on one replica, and a context that did not cover it would
-          // leave it beside the next value (docs/concepts/consistency.md, on retries through another node).
+          // leave it beside the next value (docs/develop/retries.md, on retries through another node).
           const got = await again((times) => pick(index + times).keyValue.get({ key, options: atAll }));
           const values = got.versions.map(({ body }) =>
             body?.$case === 'value' ? Buffer.from(body.value.data).toString() : 'deleted',

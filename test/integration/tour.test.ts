@@ -1,29 +1,37 @@
 /**
- * Every example of docs/get-started/quickstart.md, run as it stands there against a cluster of `kindred dev`, in order: the commands, what they
- * print, and the two commands that start it all. Only the ports differ. Without grpcurl on the PATH its examples are left
- * out, and the test says which.
+ * Runs the examples of the README, "Get started" and "Concepts" against one `kindred dev` cluster, and compares their output with the pages.
+ * Only the ports differ, and programs use the client's source instead of an installed package. The grpcurl examples are skipped if grpcurl
+ * is not on the PATH.
  *
  * @module-tag slow
  */
 
-import { existsSync, globSync, readFileSync } from 'node:fs';
+import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { Conversation } from '../support/conversation.ts';
 import { Bindings, mismatch, type TranscriptStep, transcriptOf } from '../support/transcript.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
-const page = readFileSync(`${root}/docs/get-started/quickstart.md`, 'utf8');
+/** The first page prints dots, which are as wide as it shows them only in a new cluster. The last two pages kill a node. */
+const pages = [
+  'docs/concepts/versions-and-siblings.md',
+  'docs/concepts/partitions-and-replicas.md',
+  'docs/concepts/consistency.md',
+  'docs/concepts/bucket-types.md',
+  'README.md',
+  'docs/get-started/quickstart.md',
+  'docs/get-started/first-application.md',
+].map((file) => ({ file, text: readFileSync(join(root, file), 'utf8') }));
 const readme = readFileSync(`${root}/README.md`, 'utf8');
-const steps = transcriptOf(page);
 const hasGrpcurl = (process.env['PATH'] ?? '')
   .split(delimiter)
   .some((folder) => existsSync(join(folder, 'grpcurl')));
-const leftOut = hasGrpcurl ? [] : steps.filter(({ command }) => command.startsWith('grpcurl'));
-const runnable = steps.filter((step) => !leftOut.includes(step));
 
+let project: string;
 let portBase: number;
 let cluster: Conversation;
 let shell: Conversation;
@@ -31,11 +39,8 @@ const bindings = new Bindings();
 let marks = 0;
 
 beforeAll(async () => {
-  if (leftOut.length > 0) {
-    const lines = leftOut.map(({ line }) => line).join(', ');
-    console.warn(`no grpcurl on the PATH: left out are the examples of docs/get-started/quickstart.md at the lines ${lines}`);
-  }
   portBase = await freePortBase(3);
+  project = saveProjectFiles();
   const args = ['src/main.ts', 'dev', '--ephemeral', '--commands', '--port-base', String(portBase)];
   cluster = new Conversation(process.execPath, args, { NO_COLOR: '1' });
   await cluster.until((line) => line.startsWith('Kindred is ready'), 0);
@@ -50,18 +55,17 @@ beforeAll(async () => {
 afterAll(async () => {
   await shell.end('SIGKILL');
   await cluster.end('SIGTERM');
+  rmSync(project, { recursive: true });
 });
 
-test('the page has its examples', () => {
-  expect(steps.length).toBeGreaterThan(25);
-  expect(steps.filter(({ command }) => command.startsWith('grpcurl')).length).toBeGreaterThan(8);
-  expect(steps.filter(({ command }) => command.startsWith('npx buf curl')).length).toBeGreaterThan(5);
-  expect(steps.some(({ command }) => command.startsWith('npx kindred resolve'))).toBe(true);
-});
-
-test.each(runnable.map((step) => [step.line, step] as const))('tour.md:%i', async (_line, step) => {
-  if (step.prompt === 'cluster') await runInCluster(step);
-  else await runInShell(step);
+describe.each(pages)('$file', ({ text }) => {
+  // A page without examples fails, because Vitest rejects an empty suite.
+  for (const step of transcriptOf(text)) {
+    test.skipIf(step.command.startsWith('grpcurl') && !hasGrpcurl)(`line ${step.line}`, async () => {
+      if (step.prompt === 'cluster') await runInCluster(step);
+      else await runInShell(step);
+    });
+  }
 });
 
 test('the pages of the clients start the same cluster, and name the line that says it is ready', () => {
@@ -81,12 +85,27 @@ test('the two commands are scripts of package.json', () => {
   const { scripts } = JSON.parse(readFileSync(`${root}/package.json`, 'utf8')) as {
     scripts: Record<string, string>;
   };
-  expect(readme).toContain('npm ci && npm start ');
-  expect(readme).toContain('npm ci && npm test ');
+  expect(readme).toContain('\nnpm ci && npm start\n');
+  expect(readme).toContain('\nnpm ci && npm test\n');
   // `exec`: a signal to npm reaches the cluster, and not only the shell between them.
   expect(scripts['start']).toBe('exec node src/main.ts dev');
   expect(scripts['test']).toBeDefined();
 });
+
+/** Saves each JavaScript block under the file name in its first line, and returns the directory. */
+function saveProjectFiles(): string {
+  const directory = mkdtempSync(join(tmpdir(), 'kindred-tour-'));
+  writeFileSync(join(directory, 'package.json'), '{"type": "module"}');
+  symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
+  for (const { file, text } of pages) {
+    for (const [, code = ''] of text.matchAll(/^```js\n(.*?)^```$/gms)) {
+      const name = /^\/\/ (\w+\.js)\n/.exec(code)?.[1];
+      if (name === undefined) throw new Error(`${file}: a JavaScript block must start with its file name`);
+      writeFileSync(join(directory, name), toCluster(code));
+    }
+  }
+  return directory;
+}
 
 /** The page has the default ports, the cluster others. */
 function toCluster(text: string): string {
@@ -106,8 +125,12 @@ function toPage(text: string): string {
 async function runInShell(step: TranscriptStep): Promise<void> {
   const from = shell.lines.length;
   const mark = `end-of-command-${++marks}`;
+  const command = toCluster(bindings.apply(step.command)).replace(
+    /^node /,
+    `'${process.execPath}' --conditions=@kindred/source '${project}'/`,
+  );
   // The mark gets a line of its own, though a value need not end in one.
-  shell.say(`{ ${toCluster(bindings.apply(step.command))}\n} 2>&1 </dev/null; printf '\\n%s\\n' ${mark}`);
+  shell.say(`{ ${command}\n} 2>&1 </dev/null; printf '\\n%s\\n' ${mark}`);
   const printed = await shell.until((line) => line === mark, from);
   const output = toPage(printed.join('\n')).trimEnd();
   const problem = mismatch(step.expected, output, bindings);
