@@ -23,7 +23,7 @@ const askedAtOnceMax = 16;
 
 /** Adds the option that chooses nodes. */
 export function addNodeOption(command: Command): Command {
-  return command.option('--node <ids>', 'only these nodes, separated by commas (default: all)');
+  return command.option('--node <ids>', 'comma-separated IDs of the nodes to include (default: all)');
 }
 
 /** The nodes of the cluster, or those of them that `chosen` names. Throws CallFailure, or UsageError for a name that no node has. */

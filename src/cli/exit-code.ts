@@ -1,4 +1,4 @@
-/** What the exit code of each command means. `--help` and docs/reference/cli.md show the same tables. */
+/** What the exit code of each command means. `--help` and docs/reference/cli.md describe them for users. */
 
 /** Exit codes of commands that talk to a cluster. */
 export const CLIENT_EXIT = {
@@ -33,20 +33,20 @@ export const SERVER_EXIT = {
 
 /** The table below the help of the program. */
 export const EXIT_CODE_HELP: string = `
-Exit codes of commands that talk to a cluster:
-  0  done
-  1  failed; a write that ends so was certainly not applied
-  2  the command line is wrong; nothing was sent
-  3  the outcome of the write is unknown: ask again with the same --request-id
-  4  get, touch, resolve: the key is absent
-  5  the key holds several versions (siblings) and nothing chose among them
-  6  done, but the answer could not be written: the disk is full, for example
+Exit codes of client commands:
+  0  the command succeeded
+  1  the command failed; a write was not applied
+  2  the command line is invalid; nothing was sent
+  3  the outcome of the write is unknown; retry with the same --request-id
+  4  the key is absent (get, touch and resolve)
+  5  the key has unresolved siblings
+  6  the command succeeded, but its output could not be written
 
 Exit codes of server and dev:
-  0  stopped as asked
-  1  failed
-  2  the command line or the configuration is wrong
-  3  the storage failed, is full, damaged, or open in another process
+  0  the node stopped on request
+  1  the node failed or did not stop in time
+  2  the command line or the configuration is invalid
+  3  the storage failed, or is full, corrupt, rolled back or in use
   4  a port is in use, or the address cannot be bound
-  130  a second signal came while it was stopping
+  130  a second signal interrupted the shutdown
 `;

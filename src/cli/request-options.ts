@@ -88,69 +88,75 @@ export function addConnectionOptions(command: Command): Command {
     .addOption(
       new Option(
         '-e, --endpoint <host:port>',
-        'node to talk to; repeat it, or separate by commas, to have others to turn to',
+        'node to connect to; for failover, repeat the option or separate addresses with commas',
       )
         .argParser(collect)
-        .default([], '$KINDRED_ENDPOINT, else 127.0.0.1:7400'),
+        .default([], '$KINDRED_ENDPOINT or 127.0.0.1:7400'),
     )
     .option(
       '--ca <file>',
-      'speak TLS, and trust the authorities of this file, or of the "system" ($KINDRED_CA)',
+      'use TLS and trust the CAs in this file; "system" trusts the system CAs (default: $KINDRED_CA)',
     )
-    .option('--cert <file>', 'the certificate of this client ($KINDRED_CERT)')
-    .option('--key <file>', 'its private key ($KINDRED_KEY)')
-    .option('--token <token>', 'who you are; @FILE reads it from a file ($KINDRED_TOKEN)')
-    .option('--cluster <name>', 'a cluster of ~/.config/kindred/clusters.yaml ($KINDRED_CLUSTER)')
+    .option('--cert <file>', 'client certificate (default: $KINDRED_CERT)')
+    .option('--key <file>', 'private key of the client certificate (default: $KINDRED_KEY)')
+    .option('--token <token>', 'access token, or @FILE to read it from a file (default: $KINDRED_TOKEN)')
+    .option('--cluster <name>', 'a cluster in ~/.config/kindred/clusters.yaml ($KINDRED_CLUSTER)')
     .option(
       '--timeout <duration>',
-      'give up after this long, at most 1h (nodes: timeouts.request_ms_max)',
+      'request timeout, up to 1h; nodes cap it at their timeouts.request_ms_max',
       '5s',
     )
-    .option('--json', 'print one JSON document; its shape is documented and stable');
+    .option('--json', 'print the result as JSON in a stable format');
 }
 
 /** Adds the options of every command that names a key. */
 export function addKeyOptions(command: Command): Command {
   return addConnectionOptions(command)
-    .option('-b, --bucket <name>', 'bucket of the key', 'default')
-    .option('--group <group>', 'group of the key: its keys live together, in order')
-    .addOption(new Option('--base64', 'KEY and VALUE are base64, and get prints base64').conflicts('hex'))
-    .addOption(new Option('--hex', 'KEY and VALUE are hex, and get prints hex').conflicts('base64'));
+    .option('-b, --bucket <name>', 'bucket to use', 'default')
+    .option('--group <group>', 'key group; the keys of a group are stored together in byte order')
+    .addOption(new Option('--base64', 'read and print keys and values as base64').conflicts('hex'))
+    .addOption(new Option('--hex', 'read and print keys and values as hex').conflicts('base64'));
 }
 
 /** Adds the options of reads. */
 export function addReadOptions(command: Command): Command {
   return addKeyOptions(command)
-    .addOption(levelOption('how many replicas must answer (default: of the bucket)', READ_LEVEL_NAMES))
-    .addOption(
-      new Option('--replicas <count>', 'the same as a number').argParser(parseCount).conflicts('level'),
+    .addOption(levelOption("consistency level of the read (default: the bucket's setting)", READ_LEVEL_NAMES))
+    .addOption(replicasOption())
+    .option(
+      '--min-context <context>',
+      'return data at least as recent as this context, to read your own writes',
     )
-    .option('--min-context <context>', 'never answer less than this context covers: read your own writes')
-    .option('--fallback <levels>', 'weaker levels to accept, in order, separated by commas');
+    .option(
+      '--fallback <levels>',
+      'weaker levels to try in order if the requested level cannot be met, such as two,one',
+    );
 }
 
 /** Adds the options of writes. */
 export function addWriteOptions(command: Command): Command {
   return addKeyOptions(command)
-    .addOption(levelOption('how many replicas must acknowledge (default: of the bucket)', LEVEL_NAMES))
-    .addOption(
-      new Option('--replicas <count>', 'the same as a number').argParser(parseCount).conflicts('level'),
+    .addOption(levelOption("consistency level of the write (default: the bucket's setting)", LEVEL_NAMES))
+    .addOption(replicasOption())
+    .option(
+      '-c, --context <context>',
+      'replace exactly the versions in this context, a base64url string from get, put or delete',
     )
-    .option('-c, --context <context>', 'supersede exactly what this context covers (from get, put or delete)')
     .addOption(
-      new Option('--durability <mode>', 'what an acknowledgement proves (default: of the bucket)').choices(
-        DURABILITY_NAMES,
-      ),
+      new Option(
+        '--durability <mode>',
+        "which replicas must sync the write to disk (default: the bucket's setting)",
+      ).choices(DURABILITY_NAMES),
     )
     .addOption(
       new Option(
         '--handoff <mode>',
-        'sloppy: nodes that stand in for absent replicas count (default: of the bucket)',
+        "sloppy handoff counts fallback nodes toward the consistency level (default: the bucket's setting)",
       ).choices(HANDOFF_NAMES),
     )
     .option(
       '--request-id <id>',
-      '16 bytes in hex; repeat a write with the same id and it counts once (default: random)',
+      'request ID of 32 hex digits; a retry with the same ID is applied only once (default: random)',
     );
 }
 
@@ -163,11 +169,16 @@ export function levelOption(description: string, names: readonly string[]): Opti
   );
 }
 
+export function replicasOption(): Option {
+  const description = 'number of replicas that must respond, instead of --level';
+  return new Option('--replicas <count>', description).argParser(parseCount).conflicts('level');
+}
+
 /** The option of puts and deletes without a context. */
 export function blindOption(): Option {
   return new Option(
     '--blind <mode>',
-    'without --context: what to do with what is stored (default: of the bucket)',
+    "what a write without --context does to an existing value (default: the bucket's setting)",
   )
     .choices(BLIND_NAMES)
     .conflicts('context');
@@ -188,12 +199,12 @@ const CONDITION_NAMES = ['ifAbsent', 'ifPresent', 'ifRevision', 'ifValue'];
 /** Conditions, of which a write has one at most. */
 export function addConditionOptions(command: Command): Command {
   const options = [
-    new Option('--if-absent', 'linearizable buckets: only if the key has no value'),
-    new Option('--if-present', 'the same: only if it has one'),
-    new Option('--if-revision <revision>', 'the same: only if it was not written since').argParser(
+    new Option('--if-absent', 'write only if the key has no value'),
+    new Option('--if-present', 'write only if the key has a value'),
+    new Option('--if-revision <revision>', 'write only if the key is still at this revision').argParser(
       parseNatural,
     ),
-    new Option('--if-value <value>', 'the same: only if it has exactly this value'),
+    new Option('--if-value <value>', 'write only if the key has exactly this value'),
   ];
   for (const option of options) {
     const others = CONDITION_NAMES.filter((name) => name !== option.attributeName());

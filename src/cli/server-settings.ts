@@ -29,14 +29,14 @@ export interface ServerFlags {
 /** Adds the options that set knobs. Every knob can be set with `--set`; the common ones have names of their own. */
 export function addServerOptions(command: Command): Command {
   return command
-    .option('-c, --config <file>', 'YAML file with the configuration (default: $KINDRED_CONFIG)')
-    .option('-n, --node <id>', 'which member this process is')
-    .option('--cluster-id <id>', 'name that all nodes share')
-    .option('--replication <count>', 'N: copies of each key')
+    .option('-c, --config <file>', 'YAML configuration file (default: $KINDRED_CONFIG)')
+    .option('-n, --node <id>', 'ID of the member to run')
+    .option('--cluster-id <id>', 'name of the cluster, which must be the same on all nodes')
+    .option('--replication <count>', 'replication factor (N)')
     .addOption(
       new Option(
         '-m, --member <member>',
-        'a node of the cluster: id@host[:client[:peer[:http]]][/zone][*weight]; repeat for each, this one included',
+        'a member, as id@host[:client[:peer[:http]]][/zone][*weight]; repeat for each member, including this node',
       )
         .argParser(collect)
         .default([], 'this node alone'),
@@ -44,18 +44,21 @@ export function addServerOptions(command: Command): Command {
     .addOption(
       new Option(
         '--join <host:port>',
-        'wait to be added to a running cluster: the peer port (7500) of any member; repeat for more. The flag may stay',
+        'wait to be added to a running cluster, given the peer address of any member (port 7500 if omitted); repeatable, and safe to keep after the node has joined',
       )
         .argParser(collect)
         .default([], 'none'),
     )
-    .option('--listen <address>', 'address to bind (default: the host of this member)')
+    .option('--listen <address>', "address to bind to (default: this member's host)")
     .option('-d, --data <directory>', 'data directory of this node')
     .addOption(new Option('--engine <kind>', 'storage engine').choices(['lsm', 'btree', 'memory']))
-    .option('--log-level <level>', 'fatal, error, warn, info, debug, trace or silent')
-    .option('--log-format <format>', 'pretty or json')
+    .option('--log-level <level>', 'log level: fatal, error, warn, info, debug, trace or silent')
+    .option('--log-format <format>', 'log format: pretty or json')
     .addOption(
-      new Option('-s, --set <path=value>', 'any knob: --set timeouts.request_ms=3000; repeat for more')
+      new Option(
+        '-s, --set <path=value>',
+        'override any setting, such as timeouts.request_ms=3000; repeatable',
+      )
         .argParser(collect)
         .default([], 'none'),
     );

@@ -3,11 +3,13 @@
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
+import { cliReference } from './cli.ts';
 import { configurationReference } from './configuration.ts';
 import { withGenerated } from './markdown.ts';
 import { metricsReference } from './metrics.ts';
 
 const pages: [string, () => string[] | Promise<string[]>][] = [
+  ['cli.md', cliReference],
   ['configuration.md', configurationReference],
   ['metrics.md', metricsReference],
 ];

@@ -47,7 +47,10 @@ const modes: Readonly<Record<string, AccessMode>> = {
 
 /** Adds the command to `program`. */
 export function addAccessCommand(program: Command, context: CommandContext): void {
-  const access = program.command('access').description('show and change who may do what');
+  const access = program
+    .command('access')
+    .description('manage roles, identities and quotas')
+    .addHelpText('after', '\nWithout a subcommand, it runs "kindred access show".');
   addShowCommand(access, context);
   addWhoAmICommand(access, context);
   addModeCommand(access, context);
@@ -59,7 +62,9 @@ export function addAccessCommand(program: Command, context: CommandContext): voi
 function addShowCommand(access: Command, context: CommandContext): void {
   const { terminal } = context;
   addConnectionOptions(
-    access.command('show', { isDefault: true }).description('show roles and identities'),
+    access
+      .command('show', { isDefault: true })
+      .description('show the access mode, roles, identities and quotas'),
   ).action((flags: ConnectionFlags) =>
     runClientCommand(context, flags, async (client) => {
       const answer = await currentAccess(client);
@@ -75,24 +80,23 @@ function addShowCommand(access: Command, context: CommandContext): void {
 
 function addWhoAmICommand(access: Command, context: CommandContext): void {
   const { terminal } = context;
-  addConnectionOptions(
-    access.command('whoami').description('show who you are to the cluster, and with which roles'),
-  ).action((flags: ConnectionFlags) =>
-    runClientCommand(context, flags, async (client) => {
-      const answer = await client.read((node) => node.call(AccessServiceDefinition, 'whoAmI', {}));
-      const { identity, roles, problem } = answer;
-      const mode = modeText(answer.mode);
-      if (flags.json === true) terminal.out(`${JSON.stringify({ identity, roles, mode, problem })}\n`);
-      else {
-        const who =
-          identity === ''
-            ? problem || 'nobody asks who you are'
-            : `${identity}: ${roles.join(', ') || 'no roles'}`;
-        terminal.out(`${who}\n${modeSentence(answer.mode)}\n`);
-      }
-      const isTokenRejected = client.tokenSource !== undefined && problem !== '';
-      return { exit: isTokenRejected ? CLIENT_EXIT.failed : CLIENT_EXIT.ok };
-    }),
+  addConnectionOptions(access.command('whoami').description('show your identity and roles')).action(
+    (flags: ConnectionFlags) =>
+      runClientCommand(context, flags, async (client) => {
+        const answer = await client.read((node) => node.call(AccessServiceDefinition, 'whoAmI', {}));
+        const { identity, roles, problem } = answer;
+        const mode = modeText(answer.mode);
+        if (flags.json === true) terminal.out(`${JSON.stringify({ identity, roles, mode, problem })}\n`);
+        else {
+          const who =
+            identity === ''
+              ? problem || 'nobody asks who you are'
+              : `${identity}: ${roles.join(', ') || 'no roles'}`;
+          terminal.out(`${who}\n${modeSentence(answer.mode)}\n`);
+        }
+        const isTokenRejected = client.tokenSource !== undefined && problem !== '';
+        return { exit: isTokenRejected ? CLIENT_EXIT.failed : CLIENT_EXIT.ok };
+      }),
   );
 }
 
@@ -100,10 +104,10 @@ function addModeCommand(access: Command, context: CommandContext): void {
   addConnectionOptions(
     access
       .command('mode')
-      .description('whether permissions count')
+      .description('choose whether the cluster enforces permissions')
       .argument(
         '<mode>',
-        'open: no; report: no, but log and count what would be refused; enforce: yes',
+        '"open" allows everything, "report" also logs and counts violations, and "enforce" rejects them',
         (text) => {
           const mode = Object.hasOwn(modes, text) ? modes[text] : undefined;
           if (mode === undefined) throw new InvalidArgumentError('It must be open, report or enforce.');
@@ -119,11 +123,16 @@ function addRoleCommand(access: Command, context: CommandContext): void {
   addConnectionOptions(
     access
       .command('role')
-      .description('create a role, or replace all its grants; "admin" permits everything')
-      .argument('<name>', 'its name')
+      .description('create a role or replace all its grants')
+      .addHelpText(
+        'after',
+        '\nThe verbs of a grant are read, write, delete, inspect, operate, administer and all. The built-in\n' +
+          'role "admin" permits everything.',
+      )
+      .argument('<name>', 'name of the role')
       .option(
         '--allow <grant>',
-        'VERBS:BUCKET/PREFIX, as read,write:carts or inspect:*; repeat for more',
+        'a grant in the form VERBS:BUCKET[/PREFIX], such as read,write:carts or inspect:*; repeatable',
         collect,
         [],
       )
@@ -158,15 +167,17 @@ function addIdentityCommand(access: Command, context: CommandContext): void {
   addQuotaOptions(
     access
       .command('identity')
-      .description(
-        'create an identity, or change the settings you name; without options, remove all its settings. ' +
-          '"anonymous" stands for unauthenticated callers',
+      .description('create or update an identity')
+      .addHelpText(
+        'after',
+        '\nSettings that you do not specify stay unchanged. Without any options, the command removes all\n' +
+          'settings of the identity. The identity "anonymous" represents unauthenticated callers.',
       )
-      .argument('<name>', 'its name, as in "kindred certs client NAME"')
-      .option('--role <name>', 'replace its roles; repeat for more', collect, [])
+      .argument('<name>', 'name of the identity, as in "kindred certs client NAME"')
+      .option('--role <name>', 'role to assign, replacing the current roles; repeatable', collect, [])
       .option(
         '--certificate <name>',
-        'URI, DNS name or common name in its certificates; repeat for more',
+        'URI, DNS name or common name that identifies its certificates; repeatable',
         collect,
         [],
       )
@@ -197,11 +208,16 @@ function addQuotaCommand(access: Command, context: CommandContext): void {
   addQuotaOptions(
     access
       .command('quota')
-      .description('change the limits you name for a bucket; without options, remove all its limits')
-      .argument('<bucket>', 'the bucket')
+      .description('set the quotas of a bucket')
+      .addHelpText(
+        'after',
+        '\nQuotas that you do not specify stay unchanged. Without any options, the command removes all quotas\n' +
+          'of the bucket.',
+      )
+      .argument('<bucket>', 'name of the bucket')
       .option(
         '--stored-bytes <count>',
-        'about how many bytes it may hold, each key counted once; 0 removes the limit',
+        'approximate storage limit, counting each key once; 0 removes the limit',
         wholeNumber(0),
       ),
   ).action((bucket: string, flags: ConnectionFlags & QuotaOptions) =>
@@ -223,12 +239,12 @@ function addQuotaOptions(command: Command): Command {
     command
       .option(
         '--operations-per-second <count>',
-        'of the whole cluster; each node allows its share; 0 removes the limit',
+        'cluster-wide limit on operations, of which each node allows its share; 0 removes the limit',
         wholeNumber(0),
       )
       .option(
         '--bytes-per-second <count>',
-        'of keys and values, read and written; 0 removes the limit',
+        'limit on the bytes of keys and values read and written; 0 removes the limit',
         wholeNumber(0),
       ),
   );

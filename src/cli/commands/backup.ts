@@ -17,10 +17,13 @@ export function addBackupCommand(program: Command, context: CommandContext): voi
   addConnectionOptions(
     program
       .command('backup')
-      .description(
-        'write all buckets into a directory, for "kindred restore"; goes on with one that was broken off',
+      .description('back up all buckets to a directory')
+      .addHelpText(
+        'after',
+        '\nThe backup includes what "kindred restore" needs to fill a new cluster. To resume an interrupted\n' +
+          'backup, run the command again with the same directory.',
       )
-      .argument('<directory>', 'a new or empty one'),
+      .argument('<directory>', 'new or empty directory'),
   ).action(async (directory: string, flags: ConnectionFlags) => {
     await runClientCommand(context, flags, async (client) => ({
       exit: await backUp(client, directory, flags, context.terminal),

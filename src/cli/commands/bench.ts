@@ -12,6 +12,7 @@ import {
   levelOption,
   parseCount,
   readOptionsOf,
+  replicasOption,
   type StrengthFlags,
   writeOptionsOf,
 } from '../request-options.ts';
@@ -41,25 +42,29 @@ export function addBenchCommand(program: Command, context: CommandContext): void
   addConnectionOptions(
     program
       .command('bench')
-      .description('load a running cluster for some seconds; writes keys named bench-0, bench-1, ...'),
+      .description('run a short benchmark against a cluster')
+      .addHelpText('after', '\nThe benchmark writes to the keys "bench-0", "bench-1" and so on.'),
   )
-    .option('-b, --bucket <name>', 'bucket of the keys', 'default')
+    .option('-b, --bucket <name>', 'bucket to use', 'default')
     .addOption(
-      new Option('-o, --operation <kind>', 'put, get, or both one after the other')
+      new Option('-o, --operation <kind>', 'operation to measure; "both" runs puts and then gets')
         .choices(['put', 'get', 'both'])
         .default('both'),
     )
-    .option('--duration <duration>', 'of each operation', '5s')
-    .option('--concurrency <count>', 'operations in flight, over all endpoints', parseCount, 64)
-    .option('--keys <count>', 'how many different keys', parseCount, 10_000)
-    .option('--value-bytes <count>', 'size of the values', parseCount, 100)
-    .option('--pipeline', 'one stream per endpoint instead of a call per operation')
-    .addOption(levelOption('of every operation (default: of the bucket)', LEVEL_NAMES))
-    .addOption(
-      new Option('--replicas <count>', 'the same as a number').argParser(parseCount).conflicts('level'),
+    .option('--duration <duration>', 'how long to measure each operation', '5s')
+    .option(
+      '--concurrency <count>',
+      'total number of operations in flight across all endpoints',
+      parseCount,
+      64,
     )
+    .option('--keys <count>', 'number of distinct keys', parseCount, 10_000)
+    .option('--value-bytes <count>', 'size of each value in bytes', parseCount, 100)
+    .option('--pipeline', 'use one stream per endpoint instead of one call per operation')
+    .addOption(levelOption("consistency level (default: the bucket's setting)", LEVEL_NAMES))
+    .addOption(replicasOption())
     .addOption(
-      new Option('--durability <mode>', 'of puts (default: of the bucket)').choices([
+      new Option('--durability <mode>', "durability of the puts (default: the bucket's setting)").choices([
         'buffered',
         'sync-one',
         'sync-quorum',

@@ -20,7 +20,9 @@ interface UpdateFlags extends SettingFlags {
 
 /** Adds the command to `program`. */
 export function addBucketCommand(program: Command, context: CommandContext): void {
-  const bucket = program.command('bucket').description('create a bucket, change its settings, or delete it');
+  const bucket = program
+    .command('bucket')
+    .description('create, update or delete a bucket while the cluster runs');
   addCreateCommand(bucket, context);
   addUpdateCommand(bucket, context);
   addDeleteCommand(bucket, context);
@@ -28,7 +30,7 @@ export function addBucketCommand(program: Command, context: CommandContext): voi
 
 function addCreateCommand(bucket: Command, context: CommandContext): void {
   const { terminal } = context;
-  addSettingOptions(bucket, 'create', 'create a bucket; it can be used at once').action(
+  addSettingOptions(bucket, 'create', 'create a bucket that is ready to use immediately').action(
     async (name: string, flags: SettingFlags) => {
       await changeBucket(context, flags, async (client) => {
         const { mapNumber } = await client.write((node) =>
@@ -45,8 +47,12 @@ function addCreateCommand(bucket: Command, context: CommandContext): void {
 
 function addUpdateCommand(bucket: Command, context: CommandContext): void {
   const { terminal } = context;
-  addSettingOptions(bucket, 'update', 'change settings of a bucket; "--set ttl_ms=" brings back the default')
-    .option('-w, --watch', 'wait until all keys have the new number of copies, and show how far that is')
+  addSettingOptions(bucket, 'update', 'change the settings of a bucket')
+    .addHelpText(
+      'after',
+      '\nTo reset a setting to its default, leave the value empty, as in "--set ttl_ms=".',
+    )
+    .option('-w, --watch', 'show progress until all keys have the new number of replicas')
     .action(async (name: string, flags: UpdateFlags) => {
       await changeBucket(context, flags, async (client) => {
         const { mapNumber, isCopied } = await client.write((node) =>
@@ -68,9 +74,10 @@ function addDeleteCommand(bucket: Command, context: CommandContext): void {
   addConnectionOptions(
     bucket
       .command('delete')
-      .description('delete a bucket with all its keys, for good')
-      .argument('<name>', 'the bucket; "default" cannot be deleted')
-      .option('--confirm <name>', 'the name once more, because nothing brings the keys back'),
+      .description('permanently delete a bucket and all its keys')
+      .addHelpText('after', "\nYou can reuse the name after every member has removed the bucket's keys.")
+      .argument('<name>', 'bucket to delete; "default" cannot be deleted')
+      .option('--confirm <name>', 'name of the bucket again, to confirm the deletion'),
   ).action(async (name: string, flags: ConnectionFlags & { readonly confirm?: string }) => {
     await changeBucket(context, flags, async (client) => {
       if (flags.confirm !== name) {
@@ -93,12 +100,15 @@ function addSettingOptions(bucket: Command, verb: string, description: string): 
     bucket
       .command(verb)
       .description(description)
-      .argument('<name>', '1 to 64 of a-z, 0-9, _, . and -')
-      .option('--replication <copies>', 'how many nodes hold each key: 1 to 15')
+      .argument(
+        '<name>',
+        'bucket name of 1 to 64 lowercase letters, digits, underscores, periods and hyphens',
+      )
+      .option('--replication <copies>', 'replication factor, from 1 to 15')
       .addOption(
         new Option(
           '-s, --set <field=value>',
-          'a setting, as a configuration file names it: ttl_ms=1800000; repeat for more',
+          'a bucket setting as named in the configuration file, such as ttl_ms=1800000; repeatable',
         )
           .argParser(collectSetting)
           .default({}, 'none'),

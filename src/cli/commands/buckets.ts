@@ -25,7 +25,7 @@ const PAGES_MAX = 10;
 /** Adds the command to `program`. */
 export function addBucketsCommand(program: Command, context: CommandContext): void {
   const { terminal } = context;
-  addConnectionOptions(program.command('buckets').description('show all buckets and their settings')).action(
+  addConnectionOptions(program.command('buckets').description('list all buckets and their settings')).action(
     async (flags: ConnectionFlags) => {
       await runClientCommand(context, flags, async (client) => {
         const buckets = (await allBuckets(client)).map(bucketJson);

@@ -25,7 +25,7 @@ export function addCertsCommand(program: Command, context: CommandContext): void
   const { terminal } = context;
   const certs = program
     .command('certs')
-    .description('make an authority for a cluster, and certificates for its nodes and clients');
+    .description('create a certificate authority (CA) and certificates for nodes and clients');
   const run = async (make: () => Promise<string>): Promise<void> => {
     try {
       terminal.out(`${await make()}\n`);
@@ -36,8 +36,8 @@ export function addCertsCommand(program: Command, context: CommandContext): void
       context.exit(isSystemError ? CLIENT_EXIT.failed : CLIENT_EXIT.usage);
     }
   };
-  withFileOptions(certs.command('init').description('make the authority that signs the certificates'), 3650)
-    .option('--cluster-id <id>', 'cluster.id of the cluster', 'kindred')
+  withFileOptions(certs.command('init').description('create the CA that signs the certificates'), 3650)
+    .option('--cluster-id <id>', 'ID of the cluster, as in the cluster.id setting', 'kindred')
     .action((flags: CertsFlags & { clusterId: string }) =>
       run(async () => {
         checkId(flags.clusterId, '--cluster-id');
@@ -50,10 +50,10 @@ export function addCertsCommand(program: Command, context: CommandContext): void
         );
       }),
     );
-  withFileOptions(certs.command('node <id>').description('make the certificate of a node'), 365)
+  withFileOptions(certs.command('node <id>').description('create a node certificate'), 365)
     .option(
       '--host <host>',
-      'name or address under which others reach the node, as in its members[].host; repeat for more',
+      'host name or IP address of the node, as in its members[].host setting; repeatable',
       collect,
       [],
     )
@@ -69,7 +69,7 @@ export function addCertsCommand(program: Command, context: CommandContext): void
         );
       }),
     );
-  withFileOptions(certs.command('client <name>').description('make the certificate of a client'), 365).action(
+  withFileOptions(certs.command('client <name>').description('create a client certificate'), 365).action(
     (name: string, flags: CertsFlags) =>
       run(async () => {
         const problem = clientNameProblem(name);
@@ -81,9 +81,9 @@ export function addCertsCommand(program: Command, context: CommandContext): void
 
 function withFileOptions(command: Command, days: number): Command {
   return command
-    .option('--folder <path>', 'where the files are kept', 'certs')
-    .option('--days <count>', 'how long it is valid', parseCount, days)
-    .option('--force', 'replace files that exist');
+    .option('--folder <path>', 'directory for the certificates and keys', 'certs')
+    .option('--days <count>', 'validity period in days', parseCount, days)
+    .option('--force', 'overwrite existing files');
 }
 
 function folderOf({ folder }: CertsFlags): string {

@@ -40,7 +40,7 @@ export function addClusterCommand(program: Command, context: CommandContext): vo
     .description('add, remove and replace nodes while the cluster runs')
     .addHelpText(
       'after',
-      '\nStart a new node with "kindred server --join". Then plan the change, and apply the plan.',
+      '\nTo add a node, start it with "kindred server --join". Then plan the change and apply the plan.',
     );
   addPlanCommand(cluster, context);
   addApplyCommand(cluster, context);
@@ -55,15 +55,16 @@ function addPlanCommand(cluster: Command, context: CommandContext): void {
   addConnectionOptions(
     cluster
       .command('plan')
-      .description('show what a change would move, and change nothing; every option can be repeated')
-      .addOption(listOption('--add <id>', 'a node that waits, started with "server --join"'))
-      .addOption(listOption('--remove <id>', 'a member that is to leave'))
-      .addOption(pairOption('--replace <old=new>', 'a member, and the waiting node that takes its place'))
-      .addOption(pairOption('--weight <id=weight>', 'how many keys a member takes: 0.1 to 10'))
-      .addOption(pairOption('--zone <id=zone>', 'what a member shares its fate with'))
+      .description('preview a membership change without applying it')
+      .addHelpText('after', '\nYou can combine and repeat the options that describe the change.')
+      .addOption(listOption('--add <id>', 'add a node that was started with "kindred server --join"'))
+      .addOption(listOption('--remove <id>', 'remove a member'))
+      .addOption(pairOption('--replace <old=new>', 'replace a member with a node that is waiting to join'))
       .addOption(
-        listOption('--lost <id>', 'a member that leaves and will never come back; its data count as gone'),
-      ),
+        pairOption('--weight <id=weight>', "set a member's relative share of the keys, from 0.1 to 10"),
+      )
+      .addOption(pairOption('--zone <id=zone>', 'move a member to another zone'))
+      .addOption(listOption('--lost <id>', 'declare a leaving member permanently lost, along with its data')),
   ).action(async (flags: PlanFlags) => {
     await runClientCommand(context, flags, async (client) => {
       const request = planRequest(flags);
@@ -86,9 +87,9 @@ function addApplyCommand(cluster: Command, context: CommandContext): void {
   addConnectionOptions(
     cluster
       .command('apply')
-      .description('begin the change that a plan describes; the cluster then goes on by itself')
-      .argument('<plan>', 'the name that "cluster plan" has printed')
-      .option('-w, --watch', 'wait for the end and show how far it is; Ctrl-C ends only the watching'),
+      .description('start a planned membership change, which continues in the background')
+      .argument('<plan>', 'plan ID from "kindred cluster plan"')
+      .option('-w, --watch', 'show progress until the change finishes; Ctrl-C does not stop the change'),
   ).action(async (planId: string, flags: WatchFlags) => {
     await changeCluster(context, flags, async (client) => {
       const { mapNumber } = await client.write((node) =>
@@ -106,8 +107,8 @@ function addStatusCommand(cluster: Command, context: CommandContext): void {
   addConnectionOptions(
     cluster
       .command('status')
-      .description('show the members, the nodes that wait, and how far the change is')
-      .option('-w, --watch', 'wait for the end of the change that is under way, and show how far it is'),
+      .description('show the members, the nodes waiting to join, and the progress of a change')
+      .option('-w, --watch', 'show progress until the current change finishes'),
   ).action(async (flags: WatchFlags) => {
     await runClientCommand(context, flags, async (client) => {
       if (flags.watch === true) return { exit: await watchToEnd(client, 0, flags, terminal) };
@@ -127,8 +128,8 @@ function addAbortCommand(cluster: Command, context: CommandContext): void {
   addConnectionOptions(
     cluster
       .command('abort')
-      .description('take back the change that is under way; the present owners keep their keys')
-      .addOption(listOption('--lost <id>', 'a joining node that will not come back; repeat for more')),
+      .description('abort the current membership change and keep the existing replicas')
+      .addOption(listOption('--lost <id>', 'a joining node that is permanently lost; repeatable')),
   ).action(async (flags: ConnectionFlags & { readonly lost: readonly string[] }) => {
     await changeCluster(context, flags, async (client) => {
       const { mapNumber } = await client.write((node) =>
@@ -145,13 +146,11 @@ function addRecoverCommand(cluster: Command, context: CommandContext): void {
   addConnectionOptions(
     cluster
       .command('recover')
-      .description(
-        'make changes possible again after most of the members that decide on them were lost for good',
-      )
-      .addOption(listOption('--lost <id>', 'a member that will never come back; repeat for more'))
+      .description('choose new voters after a majority of the voters is permanently lost')
+      .addOption(listOption('--lost <id>', 'a member that is permanently lost; repeatable'))
       .option(
         '--confirm <cluster>',
-        'the name of the cluster, because the data of lost members never come back',
+        'name of the cluster, to confirm that you are giving up the data of the lost members',
         '',
       ),
   ).action(async (flags: RecoverFlags) => {
@@ -177,7 +176,9 @@ function addExportCommand(cluster: Command, context: CommandContext): void {
   addConnectionOptions(
     cluster
       .command('export')
-      .description('print members and buckets as a configuration file has them (YAML, or JSON with --json)'),
+      .description(
+        'print the current members and buckets as a YAML configuration file, or as JSON with --json',
+      ),
   ).action(async (flags: ConnectionFlags) => {
     await runClientCommand(context, flags, async (client) => {
       const { configuration } = await client.read((node) =>

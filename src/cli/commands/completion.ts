@@ -10,7 +10,8 @@ export function addCompletionCommand(program: Command, { terminal }: CommandCont
   tab(program, { completionCommandName: 'completion' });
   program.commands
     .find((command) => command.name() === 'completion')
-    ?.action((shell: string) => terminal.out(completionScript(shell)));
+    ?.description('print a completion script for bash, zsh, fish or powershell')
+    .action((shell: string) => terminal.out(completionScript(shell)));
 }
 
 /** The script for one shell. People source it again with their ~/.bashrc, and bash refuses to set `readonly` variables twice. */

@@ -23,31 +23,40 @@ export interface DevContext extends CommandContext {
 export function addDevCommand(program: Command, context: DevContext): void {
   program
     .command('dev')
-    .description('run a cluster on this machine: every node a process of its own, one log, data kept')
-    .option('--nodes <count>', 'how many nodes', parseCount, 3)
+    .description('run a development cluster on this machine')
+    .addHelpText(
+      'after',
+      '\nEach node runs in its own process, and their logs are merged. When all nodes are ready, the command\n' +
+        'prints their addresses and some commands to try. Ctrl-C stops the cluster within seconds, and a\n' +
+        'second Ctrl-C stops it immediately.\n\n' +
+        'The data directory remembers the number of nodes and the storage engine, and rejects different\n' +
+        'values. If you kill an ephemeral cluster with "kill -9", the next ephemeral cluster removes its\n' +
+        'temporary directory.',
+    )
+    .option('--nodes <count>', 'number of nodes, up to 50', parseCount, 3)
     .option(
       '--port-base <port>',
-      'clients from here on, peers from 100 above, HTTP from 200 above',
+      'first client port; peer ports start 100 higher, and HTTP ports 200 higher',
       parseCount,
       7400,
     )
-    .option('--data <directory>', 'where the data are kept (default: ./.kindred/dev)')
-    .option('--ephemeral', 'keep nothing: the data go when it ends')
-    .option('--secure', 'use TLS and certificates on all ports; the data folder remembers this')
+    .option('--data <directory>', 'data directory (default: ./.kindred/dev)')
+    .option('--ephemeral', 'use a temporary directory and delete it on exit; cannot be combined with --data')
+    .option(
+      '--secure',
+      'use TLS on all ports, with node and client certificates created in the data directory; stays on until --no-secure',
+    )
     .option('--no-secure', 'turn TLS off again')
     .addOption(
       new Option('--engine <kind>', 'storage engine').choices(['lsm', 'btree', 'memory']).default('lsm'),
     )
-    .option('--log-level <level>', 'of the nodes', 'info')
-    .option('--json', 'show the log lines of the nodes as they are')
-    .option(
-      '--commands',
-      'read commands (get KEY, kill n2, ...) from standard input even if it is not a terminal',
-    )
+    .option('--log-level <level>', 'log level of the nodes', 'info')
+    .option('--json', "print the nodes' JSON log lines unchanged")
+    .option('--commands', 'read prompt commands from standard input even if it is not a terminal')
     .addOption(
       new Option(
         '-s, --set <path=value>',
-        'any knob, for all nodes: heartbeat.interval_ms=200; repeat for more',
+        'override a setting on all nodes, such as heartbeat.interval_ms=200; repeatable',
       )
         .argParser(collect)
         .default([], 'none'),

@@ -26,12 +26,16 @@ export function addDivergenceCommand(program: Command, context: CommandContext):
     addConnectionOptions(
       program
         .command('divergence')
-        .description('draw keys at random on every node, and count those whose replicas differ')
-        .argument('[bucket]', 'only keys of this bucket (default: of all)'),
+        .description('sample keys on every node and count those whose replicas differ')
+        .addHelpText(
+          'after',
+          '\nThe command repairs nothing. It exits with code 1 if it cannot check a node or a key.',
+        )
+        .argument('[bucket]', 'bucket to sample (default: all)'),
     ),
   )
     .addOption(
-      new Option('--sample <keys>', 'keys to draw on each node, up to 10000')
+      new Option('--sample <keys>', 'number of keys to sample on each node, up to 10000')
         .argParser(parseSample)
         .default(sampleDefault),
     )

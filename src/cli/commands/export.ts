@@ -69,27 +69,31 @@ export function addExportCommand(program: Command, context: CommandContext): voi
   addConnectionOptions(
     program
       .command('export')
-      .description('write a bucket to a file that "kindred import" can read')
-      .argument('[bucket]', 'the bucket (default: "default")'),
+      .description('export a bucket in a format that "kindred import" can read')
+      .addHelpText('after', '\nAn interrupted export prints the --resume option that continues it.')
+      .argument('[bucket]', 'bucket to export (default: "default")'),
   )
-    .option('-b, --bucket <name>', 'the same as the argument')
+    .option('-b, --bucket <name>', 'bucket to export, as an alternative to the argument')
     .addOption(
-      new Option('--format <format>', 'records: everything that is stored; jsonl, csv: plain keys and values')
+      new Option(
+        '--format <format>',
+        'output format: full records, or plain keys and values as JSON Lines or CSV',
+      )
         .choices(['records', 'jsonl', 'csv'])
         .default('records'),
     )
-    .option('--base64', 'plain formats: write all keys and values in base64')
+    .option('--base64', 'with JSON Lines or CSV, write all keys and values as base64')
     .addOption(
       new Option(
         '--on-conflict <choice>',
-        'plain formats: write the latest sibling (default: leave out keys with siblings, and exit with code 5)',
+        'with JSON Lines or CSV, write the latest sibling (default: skip keys with siblings and exit with code 5)',
       ).choices(['latest']),
     )
     .option(
       '-o, --output <file>',
-      'a new file; compressed if its name ends in .gz (default: standard output)',
+      'file to create, compressed if its name ends in .gz (default: standard output)',
     )
-    .option('--prefix <text>', 'only keys that begin so')
+    .option('--prefix <text>', 'export only keys that start with this prefix')
     .option('--resume <state>', 'resume an interrupted export, using the state that it printed')
     .action(async (bucket: string | undefined, flags: ExportFlags) => {
       await runClientCommand(context, flags, async (client) => ({

@@ -25,10 +25,21 @@ export function addGetCommand(program: Command, context: CommandContext): void {
   const { terminal } = context;
 
   addReadOptions(
-    program.command('get <key>').description('read a key: the value on standard output, or all siblings'),
+    program
+      .command('get <key>')
+      .description('read the value of a key')
+      .addHelpText(
+        'after',
+        '\nA pipe or file receives the exact bytes of the value. If the key has siblings, the command lists\n' +
+          'them with their dots and vector clocks and exits with code 5. If the key is absent, it exits with\n' +
+          'code 4.',
+      ),
   )
     .addOption(
-      new Option('--on-conflict <mode>', 'what to do with several versions: all (exit 5), latest, or fail')
+      new Option(
+        '--on-conflict <mode>',
+        'how to handle siblings: list all of them, return the latest, or fail',
+      )
         .choices(['all', 'latest', 'fail'])
         .default('all'),
     )

@@ -34,15 +34,18 @@ export function addLockCommand(program: Command, context: CommandContext): void 
   addConnectionOptions(
     program
       .command('lock <name> <command...>')
-      .description('run a command while holding a lock: kindred lock reports -- make-reports --all')
+      .description('run a command while holding a lock')
       .addHelpText(
         'after',
         '\nThe lock is held until the command and its background processes have exited. If the lock is lost, or if\n' +
-          'kindred is killed or suspended, they are stopped before the lock expires. Waiting continues through node restarts.',
+          'kindred is killed or suspended, they are stopped before the lock expires. Waiting continues through node restarts.\n\n' +
+          'The command receives the fencing token in $KINDRED_LOCK_TOKEN. The exit code is that of the command, or 1\n' +
+          'if the lock was lost.\n\n' +
+          'Examples:\n  kindred lock reports -- make-reports --all',
       )
-      .option('-b, --bucket <name>', 'of the lock; its conflict_policy is linearizable', 'locks')
-      .option('--ttl <duration>', 'others get the lock so long after this process is gone', '10s')
-      .option('--wait <duration>', 'give up when others hold the lock for longer (default: never)'),
+      .option('-b, --bucket <name>', 'linearizable bucket that stores the lock', 'locks')
+      .option('--ttl <duration>', 'time until the lock expires if this process dies', '10s')
+      .option('--wait <duration>', 'how long to wait for the lock (default: no limit)'),
   ).action(async (name: string, words: string[], flags: LockFlags) => {
     const whenUnknown = `run it again: if the lock was taken, it frees itself after ${flags.ttl}`;
     await runClientCommand(

@@ -43,20 +43,27 @@ export function addRepairCommand(program: Command, context: CommandContext): voi
     addConnectionOptions(
       program
         .command('repair')
-        .description('compare the replicas on every node, and repair what differs')
-        .argument('[bucket]', 'only this bucket (default: all)'),
+        .description('run anti-entropy on every node now')
+        .addHelpText(
+          'after',
+          '\nThe repair runs on the nodes and continues after the command exits. If a repair of the same kind is\n' +
+            'already running, --watch follows it. If a different kind is running, the command fails. It also\n' +
+            'exits with code 1 if it cannot reach a node or if a node leaves keys unrepaired, for example because\n' +
+            'their replicas are down.',
+        )
+        .argument('[bucket]', 'bucket to repair (default: all)'),
     ),
   )
-    .option('--dry-run', 'count what differs, and change nothing; waits for the end as --watch does')
+    .option('--dry-run', 'count the differences without repairing them, and wait for the result')
     .option(
       '-w, --watch',
-      'wait for the end and show how far it is; Ctrl-C cancels what this command started',
+      'show progress until the repair finishes; Ctrl-C cancels the repairs that this command started',
     )
-    .addOption(new Option('--cancel', 'stop the repairs that run').conflicts(['dryRun', 'watch']))
+    .addOption(new Option('--cancel', 'cancel the running repairs').conflicts(['dryRun', 'watch']))
     .addOption(
       new Option(
         '--bytes-per-second <count>',
-        'go no faster than this (default: as the nodes are set)',
+        "maximum repair bandwidth (default: the nodes' setting)",
       ).argParser(parseRate),
     );
   command.action(async (bucket: string | undefined, flags: RepairFlags) => {

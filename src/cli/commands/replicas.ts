@@ -17,7 +17,7 @@ export function addReplicaCommands(program: Command, context: CommandContext): v
   const { terminal } = context;
 
   addKeyOptions(
-    program.command('inspect <key>').description('show what each replica of a key holds, side by side'),
+    program.command('inspect <key>').description('compare what each replica stores for a key'),
   ).action(async (keyText: string, flags: KeyFlags) => {
     await runClientCommand(
       context,
@@ -38,44 +38,42 @@ export function addReplicaCommands(program: Command, context: CommandContext): v
     );
   });
 
-  addKeyOptions(program.command('locate <key>').description('show which nodes keep a key')).action(
-    async (keyText: string, flags: KeyFlags) => {
-      await runClientCommand(
-        context,
-        flags,
-        async (client) => {
-          const key = keyOf(keyText, flags);
-          const answer = await client.read((node) => node.call(TopologyServiceDefinition, 'locate', { key }));
-          const places = answer.replicas.map((place) => ({
-            node: place.nodeId,
-            home: place.home,
-            state: nodeStateText(place.state),
-          }));
-          if (flags.json === true) {
-            const { token, topologyEpoch: layoutVersion } = answer;
-            terminal.out(
-              `${JSON.stringify({ key: keyJson(key), token, layoutVersion, replicas: places })}\n`,
-            );
-          } else {
-            terminal.out(`token ${answer.token}, layout ${answer.topologyEpoch}\n`);
-            terminal.out(
-              plainTable(
-                ['#', 'node', 'role', 'state'],
-                places.map(({ node, home, state }, index) => [
-                  String(index + 1),
-                  node,
-                  home ? 'replica' : 'stands in',
-                  state,
-                ]),
-              ),
-            );
-          }
-          return { exit: CLIENT_EXIT.ok };
-        },
-        { key: keyText },
-      );
-    },
-  );
+  addKeyOptions(
+    program.command('locate <key>').description('show the replicas and fallback nodes of a key'),
+  ).action(async (keyText: string, flags: KeyFlags) => {
+    await runClientCommand(
+      context,
+      flags,
+      async (client) => {
+        const key = keyOf(keyText, flags);
+        const answer = await client.read((node) => node.call(TopologyServiceDefinition, 'locate', { key }));
+        const places = answer.replicas.map((place) => ({
+          node: place.nodeId,
+          home: place.home,
+          state: nodeStateText(place.state),
+        }));
+        if (flags.json === true) {
+          const { token, topologyEpoch: layoutVersion } = answer;
+          terminal.out(`${JSON.stringify({ key: keyJson(key), token, layoutVersion, replicas: places })}\n`);
+        } else {
+          terminal.out(`token ${answer.token}, layout ${answer.topologyEpoch}\n`);
+          terminal.out(
+            plainTable(
+              ['#', 'node', 'role', 'state'],
+              places.map(({ node, home, state }, index) => [
+                String(index + 1),
+                node,
+                home ? 'replica' : 'stands in',
+                state,
+              ]),
+            ),
+          );
+        }
+        return { exit: CLIENT_EXIT.ok };
+      },
+      { key: keyText },
+    );
+  });
 }
 
 function inspectJson(key: Key, answer: InspectKeyResponse): object {

@@ -73,20 +73,33 @@ type Choice =
 export function addResolveCommand(program: Command, context: CommandContext): void {
   const { terminal } = context;
   const command = addWriteOptions(
-    program.command('resolve <key>').description('show the siblings of a key and make one value of them'),
+    program
+      .command('resolve <key>')
+      .description('resolve the siblings of a key into one value')
+      .addHelpText(
+        'after',
+        '\nBy default, the command shows the siblings side by side and asks you to choose one. Choosing a\n' +
+          'deletion deletes the key, but "--pick latest" chooses a deletion only if there is no other sibling.\n' +
+          'If another client writes the key in the meantime, that write is kept and the command tells you.\n\n' +
+          'With --edit, nothing is stored if the result is empty or still contains a marker line. The command\n' +
+          'then tells you where it saved your text.',
+      ),
   )
     .addOption(
-      new Option('--pick <rule>', 'without asking: latest (by clock), largest, or union (of lines)')
+      new Option(
+        '--pick <rule>',
+        'resolve without a prompt, using the latest timestamp, the largest value, or the union of all lines',
+      )
         .choices(['latest', 'largest', 'union'])
         .conflicts(['choose', 'edit']),
     )
     .addOption(
-      new Option('--choose <number>', 'without asking: this one of those shown')
+      new Option('--choose <number>', 'resolve without a prompt, using the sibling with this number')
         .argParser(parseCount)
         .conflicts('edit'),
     )
-    .option('--edit', 'merge them in $VISUAL or $EDITOR; an empty result changes nothing')
-    .option('--allow-empty', 'with --edit: store the result also when it is empty');
+    .option('--edit', 'merge the siblings in $VISUAL or $EDITOR')
+    .option('--allow-empty', 'store the result of --edit even if it is empty');
   command.action(async (keyText: string, flags: ResolveFlags) => {
     let sent: WriteOptions | undefined;
     await runClientCommand(

@@ -35,14 +35,12 @@ export function addRestoreCommand(program: Command, context: CommandContext): vo
   addConnectionOptions(
     program
       .command('restore')
-      .description('merge a backup into a cluster; all of it is checked before')
-      .argument('<directory>', 'of "kindred backup"'),
+      .description('verify a backup, then merge it into a cluster')
+      .argument('<directory>', 'directory that "kindred backup" created'),
   )
-    .addOption(
-      new Option('--check', 'only read the whole backup, and say whether it is good').conflicts('into'),
-    )
-    .option('-b, --bucket <name>', 'only this bucket')
-    .option('--into <name>', 'with --bucket: into this one, which is created if need be')
+    .addOption(new Option('--check', 'verify the backup without restoring it').conflicts('into'))
+    .option('-b, --bucket <name>', 'restore only this bucket')
+    .option('--into <name>', 'restore the --bucket under this name, creating the bucket if necessary')
     .action(async (directory: string, flags: RestoreFlags) => {
       const whenUnknown = 'run the command again, which does no harm';
       const report: RestoreReport = { buckets: [], notes: [] };

@@ -30,6 +30,7 @@ import {
   levelOption,
   parseCount,
   READ_LEVEL_NAMES,
+  replicasOption,
   type StrengthFlags,
   strengthOf,
 } from '../request-options.ts';
@@ -56,13 +57,18 @@ export function addScanCommands(program: Command, context: CommandContext): void
   addRangeOptions(
     program
       .command('scan')
-      .description('find keys: all of a bucket, or those of a range. They come in no useful order'),
+      .description('list the keys in a bucket or a range')
+      .addHelpText(
+        'after',
+        '\nKeys are sorted only within a --group. If the scan stops at --limit or you press Ctrl-C, you can\n' +
+          'continue it with --resume.',
+      ),
   )
-    .option('--values', 'print values, too')
-    .option('--reverse', 'begin with the last key; needs --group')
-    .addOption(new Option('--limit <count>', 'end after so many keys').argParser(parseCount))
+    .option('--values', 'also print the values')
+    .option('--reverse', 'list the keys in reverse order; requires --group')
+    .addOption(new Option('--limit <count>', 'stop after this many keys').argParser(parseCount))
     .addOption(
-      new Option('--groups', 'print each group once, and no keys').conflicts([
+      new Option('--groups', 'list the key groups instead of the keys').conflicts([
         'group',
         'prefix',
         'start',
@@ -72,21 +78,19 @@ export function addScanCommands(program: Command, context: CommandContext): void
       ]),
     )
     .action((flags: ScanFlags) => run(context, 'scan', flags));
-  addRangeOptions(program.command('count').description('count keys')).action((flags: ScanFlags) =>
-    run(context, 'count', flags),
+  addRangeOptions(program.command('count').description('count the keys in a bucket or a range')).action(
+    (flags: ScanFlags) => run(context, 'count', flags),
   );
 }
 
 function addRangeOptions(command: Command): Command {
   return addKeyOptions(command)
-    .option('--prefix <prefix>', 'only keys that begin with this')
-    .option('--start <key>', 'only this key and those after it')
-    .option('--end <key>', 'only keys before this one')
-    .addOption(levelOption('how many replicas must answer (default: of the bucket)', READ_LEVEL_NAMES))
-    .addOption(
-      new Option('--replicas <count>', 'the same as a number').argParser(parseCount).conflicts('level'),
-    )
-    .option('--resume <token>', 'go on where the same command has ended');
+    .option('--prefix <prefix>', 'include only keys that start with this prefix')
+    .option('--start <key>', 'first key of the range (inclusive)')
+    .option('--end <key>', 'end of the range (exclusive)')
+    .addOption(levelOption("consistency level of the read (default: the bucket's setting)", READ_LEVEL_NAMES))
+    .addOption(replicasOption())
+    .option('--resume <token>', 'continue from the resume token that the same command printed');
 }
 
 async function run(context: CommandContext, name: 'scan' | 'count', flags: ScanFlags): Promise<void> {

@@ -23,14 +23,21 @@ export function addServerCommand(program: Command, context: CommandContext): voi
   const command = addServerOptions(
     program
       .command('server')
-      .description('run one node of a cluster in this process; SIGTERM drains and stops it'),
+      .description('run a node')
+      .addHelpText(
+        'after',
+        '\nThe node prints only its log. On SIGTERM, it finishes the requests in flight and exits.\n\n' +
+          'Examples:\n' +
+          '  kindred server --config kindred.yaml --node n1\n' +
+          '  kindred server --member n4@10.0.0.4 --join 10.0.0.1:7500',
+      ),
   )
     .option(
       '--nodes <ids>',
-      'in place of --node: several members on this host (n1,n2), each in a process of its own, started again when one ends; they must share a zone',
+      'run several members on this host, such as n1,n2, instead of one --node; they must share a zone, and each runs in its own process, which is restarted if it exits',
     )
-    .option('--print-config', 'print the configuration that results, as a file could say it (JSON), and exit')
-    .option('--print-agreement', 'print what all nodes must agree on, as canonical JSON, and exit')
+    .option('--print-config', 'print the effective configuration as JSON and exit')
+    .option('--print-agreement', 'print the settings that all nodes must share as canonical JSON and exit')
     .addOption(new Option('--exit-with-parent', 'stop when the IPC channel to the parent closes').hideHelp());
   command.action(
     async (

@@ -28,9 +28,16 @@ const matrixNodesMax = 12;
 export function addStatusCommand(program: Command, context: CommandContext): void {
   const { terminal } = context;
   addConnectionOptions(
-    program.command('status').description('show all nodes and how they are doing; exit 1 if one is not well'),
+    program
+      .command('status')
+      .description('show the health of all nodes')
+      .addHelpText(
+        'after',
+        "\nThe output includes each node's alarms and its view of its peers. The command exits with code 1 if\n" +
+          'any node is unhealthy.',
+      ),
   )
-    .option('-w, --watch [interval]', 'show it again and again, until Ctrl-C (default: every 2s)')
+    .option('-w, --watch [interval]', 'refresh at this interval until Ctrl-C (default: 2s)')
     .action(async (flags: StatusFlags) => {
       await runClientCommand(context, flags, async (client) => {
         if (flags.watch === undefined) {

@@ -20,14 +20,14 @@ interface CreateFlags extends ConnectionFlags {
 
 /** Adds the command to `program`. */
 export function addTokenCommand(program: Command, context: CommandContext): void {
-  const token = program.command('token').description('create, list and revoke tokens');
+  const token = program.command('token').description('create, list and revoke access tokens');
   addCreateCommand(token, context);
   addListCommand(token, context);
   addConnectionOptions(
     token
       .command('revoke')
-      .description('refuse a token from now on')
-      .argument('<id>', 'as "token list" shows it'),
+      .description('revoke a token')
+      .argument('<id>', 'token ID from "kindred token list"'),
   ).action((id: string, flags: ConnectionFlags) =>
     changeAccess(context, flags, { $case: 'revokeToken', value: id }, `there is no token ${id} any more`),
   );
@@ -38,9 +38,13 @@ function addCreateCommand(token: Command, context: CommandContext): void {
   addConnectionOptions(
     token
       .command('create')
-      .description('print a new token; the cluster keeps only its hash, so nobody can show it again')
-      .argument('<identity>', 'whose it is')
-      .option('--ttl <duration>', 'how long it is valid, as 90d (default: until it is revoked)'),
+      .description('create and print an access token')
+      .addHelpText(
+        'after',
+        '\nThe cluster stores only a hash of the token, so you cannot display the token again.',
+      )
+      .argument('<identity>', 'identity that the token authenticates')
+      .option('--ttl <duration>', 'lifetime of the token, such as 90d (default: until it is revoked)'),
   ).action((identity: string, flags: CreateFlags) => {
     const { id, text, hash } = newToken();
     return runClientCommand(
@@ -67,7 +71,7 @@ function addCreateCommand(token: Command, context: CommandContext): void {
 
 function addListCommand(token: Command, context: CommandContext): void {
   const { terminal } = context;
-  addConnectionOptions(token.command('list').description('show all tokens, without their secrets')).action(
+  addConnectionOptions(token.command('list').description('list all tokens without their secrets')).action(
     (flags: ConnectionFlags) =>
       runClientCommand(context, flags, async (client) => {
         const { tokens } = await client.read((node) => node.call(AccessServiceDefinition, 'getAccess', {}));

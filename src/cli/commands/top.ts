@@ -25,12 +25,12 @@ type Answers = readonly NodeAnswer<GetHotSpotsResponse>[];
 /** Adds the command to `program`. */
 export function addTopCommand(program: Command, context: CommandContext): void {
   const { terminal } = context;
-  addNodeOption(
-    addConnectionOptions(
-      program.command('top').description('show the keys and clients that keep the nodes busy'),
-    ),
-  )
-    .addOption(new Option('--count <number>', 'of each kind').argParser(parseCount).default(countDefault))
+  addNodeOption(addConnectionOptions(program.command('top').description('show the busiest keys and clients')))
+    .addOption(
+      new Option('--count <number>', 'number of entries in each list')
+        .argParser(parseCount)
+        .default(countDefault),
+    )
     .action(async (flags: TopFlags) => {
       await runClientCommand(context, flags, async (client) => {
         const nodes = await clusterNodes(client, flags.node);

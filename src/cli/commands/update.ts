@@ -50,21 +50,29 @@ export function addUpdateCommand(program: Command, context: CommandContext): voi
   addWriteOptions(
     program
       .command('update <key>')
-      .description('change a counter, a set or another value that merges by itself'),
+      .description('update a counter, set or other CRDT and print its new value'),
   )
-    .option('--field <name>', 'change this field of the key; repeat it for a field inside it', collect, [])
+    .option('--field <name>', 'update this field of a map; repeat the option for nested fields', collect, [])
     .option('--count <number>', 'add to a counter; a negative number subtracts')
-    .option('--count-up <number>', 'add to a counter that only counts up')
-    .option('--at-least <number>', 'raise a maximum')
-    .option('--at-most <number>', 'lower a minimum')
+    .option('--count-up <number>', 'add to a grow-only counter')
+    .option('--at-least <number>', 'raise a maximum to at least this number')
+    .option('--at-most <number>', 'lower a minimum to at most this number')
     .option('--flag <on|off>', 'enable or disable a flag')
-    .option('--assign <value>', 'assign to a register, where the latest value stays')
-    .option('--add <member>', 'add to a set; repeat for more', collect, [])
-    .option('--drop <member>', 'remove from a set; repeat for more', collect, [])
-    .option('--once-add <member>', 'add to a set to which a removed member never returns', collect, [])
-    .option('--once-drop <member>', 'remove from such a set for good', collect, [])
-    .option('--remove', 'remove the field and all inside it')
-    .option('--ttl <duration>', 'if this creates the value: expire after 30s, 5m, 1h, ...')
+    .option('--assign <value>', 'set a last-write-wins register')
+    .option('--add <member>', 'add a member to a set; repeatable', collect, [])
+    .option('--drop <member>', 'remove a member from a set; repeatable', collect, [])
+    .option(
+      '--once-add <member>',
+      'add a member to a two-phase set, where a removed member can never be added again',
+      collect,
+      [],
+    )
+    .option('--once-drop <member>', 'permanently remove a member from a two-phase set', collect, [])
+    .option('--remove', 'remove the --field and everything in it')
+    .option(
+      '--ttl <duration>',
+      'if this update creates the value, expire it after this long, such as 30s, 5m or 1h',
+    )
     .action(async (keyText: string, flags: UpdateFlags) => {
       let sent: WriteOptions | undefined;
       await runClientCommand(

@@ -33,11 +33,15 @@ export function addWatchCommand(program: Command, context: CommandContext): void
   addKeyOptions(
     program
       .command('watch [key]')
-      .description('print what changes, as it changes: one key, all with a prefix, or the whole bucket')
-      .option('--prefix <prefix>', 'all keys that begin with this')
-      .option('--include-current', 'print what there is first')
-      .addOption(new Option('--count <count>', 'end after so many changes').argParser(parseCount))
-      .option('--resume <token>', 'go on where another watch of the same keys ended'),
+      .description('stream the changes to a key, a prefix or a whole bucket')
+      .addHelpText(
+        'after',
+        '\nThe watch runs until it reaches --count or you press Ctrl-C. You can continue it with --resume.',
+      )
+      .option('--prefix <prefix>', 'watch the keys that start with this prefix')
+      .option('--include-current', 'print the current values before the changes')
+      .addOption(new Option('--count <count>', 'stop after this many changes').argParser(parseCount))
+      .option('--resume <token>', 'continue from the resume token of an earlier watch of the same keys'),
   ).action(async (keyText: string | undefined, flags: WatchFlags) => {
     await runClientCommand(context, flags, async (client) => {
       const watch = new Watch(client, context.terminal, keyText, flags);

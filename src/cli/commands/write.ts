@@ -56,16 +56,22 @@ export function addWriteCommands(program: Command, context: CommandContext): voi
     addWriteOptions(
       program
         .command('put <key> [value]')
-        .description('store a value: VALUE, --file PATH, or - for standard input'),
+        .description('write a value and print the new context')
+        .addHelpText(
+          'after',
+          '\nPass the value as an argument or with --file. To read it from standard input, use "-" as the value\n' +
+            "or the file name. A value can be up to 1 MiB. Without --ttl or --keep-ttl, the bucket's default TTL\n" +
+            'applies.',
+        ),
     ),
   )
-    .option('-f, --file <path>', 'take the value from this file, byte for byte')
+    .option('-f, --file <path>', 'read the exact bytes of the value from this file')
     .addOption(blindOption())
-    .option('--ttl <duration>', 'expire after 30s, 5m, 1h, ...')
-    .option('--keep-ttl', 'expire when the value that this replaces would have')
-    .option('--content-type <type>', 'kept with the value')
+    .option('--ttl <duration>', 'expire the value after this long, such as 30s, 5m or 1h')
+    .option('--keep-ttl', 'keep the expiration time of the value that this write replaces')
+    .option('--content-type <type>', 'content type to store with the value')
     .addOption(
-      new Option('--metadata <name=value>', 'kept with the value; repeat for more')
+      new Option('--metadata <name=value>', 'metadata to store with the value; repeatable')
         .argParser(collect)
         .default([], 'none'),
     )
@@ -104,9 +110,11 @@ export function addWriteCommands(program: Command, context: CommandContext): voi
 
   addDeleteCommand(program, context);
 
-  addWriteOptions(program.command('touch <key>').description('change when a key expires, and nothing else'))
-    .option('--ttl <duration>', 'expire after 30s, 5m, 1h, ...')
-    .option('--never', 'do not expire')
+  addWriteOptions(
+    program.command('touch <key>').description('change when a key expires without changing its value'),
+  )
+    .option('--ttl <duration>', 'expire the value after this long, such as 30s, 5m or 1h')
+    .option('--never', 'remove the expiration time')
     .action(async (keyText: string, flags: WriteFlags & { ttl?: string; never?: boolean }) => {
       let sent: WriteOptions | undefined;
       await runClientCommand(
@@ -138,20 +146,28 @@ function addDeleteCommand(program: Command, context: CommandContext): void {
     addWriteOptions(
       program
         .command('delete [key]')
-        .description('delete a key, fine also when it is absent; or all keys of a range'),
+        .description('delete a key or a range of keys')
+        .addHelpText(
+          'after',
+          '\nWith a key, the command prints the new context, and it succeeds even if the key is absent. Without a\n' +
+            'key, select a range with --prefix, --start, --end, --whole-group or --whole-bucket.',
+        ),
     ),
   )
-    .option('--prefix <prefix>', 'all keys that begin with this')
-    .option('--start <key>', 'all from this one on')
-    .option('--end <key>', 'all before this one')
-    .option('--whole-group', 'all keys of the --group')
-    .option('--whole-bucket', 'all keys of the bucket')
-    .option('--dry-run', 'count the keys of the range, and delete none')
-    .option('--written-before <time>', 'leave keys of the range that were written then or later')
+    .option('--prefix <prefix>', 'delete the keys that start with this prefix')
+    .option('--start <key>', 'first key of the range (inclusive)')
+    .option('--end <key>', 'end of the range (exclusive)')
+    .option('--whole-group', 'delete all keys in the --group')
+    .option('--whole-bucket', 'delete all keys in the bucket')
+    .option('--dry-run', 'count the keys in the range without deleting them')
+    .option(
+      '--written-before <time>',
+      'delete only keys written before this time; use it to resume an interrupted range deletion',
+    )
     .addOption(
       new Option(
         '--keys-per-second <count>',
-        'delete no more than this (default: as the node is set)',
+        "maximum deletion rate (default: the node's setting)",
       ).argParser(wholeNumber(1, UINT32_MAX)),
     )
     .action(async (keyText: string | undefined, flags: RangeDeletionFlags) => {
