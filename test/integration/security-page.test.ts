@@ -1,4 +1,7 @@
-/** grpcurl and buf curl talk to a secured node as docs/operating/security.md says: with the certificate of a client, and with a token. */
+/**
+ * Follows docs/operating/security.md to create certificates, start three nodes with TLS and connect to them. Also runs the grpcurl and
+ * buf curl commands of access-control.md, which need TLS.
+ */
 
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -6,34 +9,48 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
-import { initAuthority, issueInto } from '../../src/cli/certificate-folder.ts';
+import { parse } from 'yaml';
 import { root } from '../../tools/command.ts';
 import { startLocalNodes } from '../support/local-nodes.ts';
 import { runCommandLine } from '../support/scripted-node.ts';
 
 const run = promisify(execFile);
 const whoAmI = 'kindred.v1.AccessService/WhoAmI';
+const pages = ['security.md', 'access-control.md']
+  .map((name) => readFileSync(join(root, 'docs/operating', name), 'utf8'))
+  .join('\n');
 
-/** The commands of the page that ask a node who calls. */
-const commands = readFileSync(join(root, 'docs/operating/security.md'), 'utf8')
-  .split('\n')
-  .filter((line) => /^(grpcurl|buf curl) /.test(line) && line.endsWith(whoAmI));
+function commandsLike(pattern: RegExp): readonly string[] {
+  return pages.split('\n').filter((line) => pattern.test(line));
+}
 
-test('grpcurl and buf curl, with a certificate and with a token', async () => {
+test('the CLI, grpcurl and buf curl connect to a cluster that is secured as the page describes', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'kindred-page-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const certs = join(folder, 'certs');
-  const options = { days: 2, force: false };
-  await initAuthority(certs, 'local', options);
-  await issueInto(certs, { kind: 'node', name: 'n1' }, [], options);
-  await issueInto(certs, { kind: 'client', name: 'alice' }, [], options);
-  const [certificate, key, ca] = ['n1.crt', 'n1.key', 'ca.crt'].map((name) => join(certs, name));
-  const tls = { certificate, key, ca, clients: 'optional', client_certificates: 'optional' };
-  const cluster = await startLocalNodes(1, { tls });
-  onTestFinished(() => cluster.stop());
-  const address = cluster.nodes[0]?.address ?? '';
-
+  let address = '';
   let token = '';
+  const path = [join(root, 'node_modules/.bin'), process.env['PATH']].join(delimiter);
+  const shell = async (line: string): Promise<string> => {
+    const env = { ...process.env, PATH: path, KINDRED_TOKEN: token };
+    const command = line
+      .replace('10.0.0.1:7400', address)
+      .replace(/^kindred/, `"${process.execPath}" "${join(root, 'src/main.ts')}"`);
+    return (await run('sh', ['-ec', command], { cwd: folder, env })).stdout;
+  };
+  for (const command of commandsLike(/^kindred certs /)) await shell(command);
+
+  const { tls } = parse((/^```yaml\n(.*?)^```/ms.exec(pages)?.[1] ?? '').replaceAll('/etc/kindred', certs));
+  const cluster = await startLocalNodes(3, {
+    cluster: { id: 'shop-eu', partitions: 64 },
+    // The test's own clients use plaintext, and the commands with a token present no certificate.
+    tls: { ...tls, clients: 'optional', client_certificates: 'optional' },
+  });
+  onTestFinished(() => cluster.stop());
+  address = cluster.nodes[0]?.address ?? '';
+  const [status = ''] = commandsLike(/^kindred status /);
+  expect(await shell(status)).toMatch(/3 of 3 nodes up.*certificate/s);
+
   const kindred = async (line: string): Promise<string> => {
     const environment = { KINDRED_TOKEN: token };
     const { code, out, err } = await runCommandLine(address, line.split(' '), { environment });
@@ -44,11 +61,7 @@ test('grpcurl and buf curl, with a certificate and with a token', async () => {
   token = await kindred('token create alice');
   await kindred('access mode enforce');
 
-  const path = [join(root, 'node_modules/.bin'), process.env['PATH']].join(delimiter);
-  const shell = async (line: string): Promise<string> => {
-    const env = { ...process.env, PATH: path, KINDRED_TOKEN: token };
-    return (await run('sh', ['-ec', line.replace('10.0.0.1:7400', address)], { cwd: folder, env })).stdout;
-  };
+  const commands = commandsLike(/^(grpcurl|buf curl) /);
   const hasGrpcurl = await run('grpcurl', ['--version']).then(
     () => true,
     () => false,
