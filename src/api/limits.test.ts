@@ -429,7 +429,8 @@ test.each(cases)('$field: $what', async ({ field, good, bad, code, reason }) => 
 
 test('docs/reference/limits.md has a row for every length, and each row has a case here with its code and reason', () => {
   const page = readFileSync(new URL('../../docs/reference/limits.md', import.meta.url), 'utf8');
-  const rows = page
+  const requestLimits = page.slice(page.indexOf('## Requests'), page.indexOf('## Records'));
+  const rows = requestLimits
     .split('\n')
     .filter((line) => line.startsWith('| `'))
     .map((line) => line.split('|').map((cell) => cell.trim().replaceAll('`', '')))
