@@ -9,7 +9,10 @@ import type { RarePath } from './rare-path.ts';
 export interface Clock {
   /** Milliseconds that never go back, from an arbitrary start. For durations and deadlines inside this process. */
   monotonicMs(): number;
-  /** Microseconds since 1970, as an integer below 2^53. May jump with the machine's clock, so only the hybrid clock uses it. */
+  /**
+   * Microseconds since 1970, as an integer below 2^53. It jumps when the machine's clock is set, so use it for timestamps and use
+   * `monotonicMs` for durations.
+   */
   wallMicros(): number;
 }
 
