@@ -1,5 +1,5 @@
 /**
- * What StartDelete promises with `written_before` (docs/develop/scans-and-watches.md, "Delete keys"): a value that is written then or later stays, also if its
+ * What StartDelete promises with `written_before` (docs/develop/expiry.md, "Delete many keys"): a value that is written then or later stays, also if its
  * key had been read before. `KeptValues` is of keys that one client writes, one value after the other, and that nothing else deletes. No clock
  * may be wrong.
  */

@@ -1,5 +1,5 @@
 /**
- * What a scan promises (docs/develop/scans-and-watches.md, "Find keys"): a key that had a value before the scan began, written at a level that meets the
+ * What a scan promises (docs/develop/scans.md, "Guarantees"): a key that had a value before the scan began, written at a level that meets the
  * scan's, and that nobody has deleted meanwhile, is a row, once. The rows of a group come in order, or in descending order if that was asked for. Rows are written into the history as reads at QUORUM, so the other checkers
  * look at what they say.
  *

@@ -1,5 +1,5 @@
 /**
- * What a watch promises (docs/develop/scans-and-watches.md, "Follow changes"), kept against what one watcher was told:
+ * What a watch promises (docs/develop/watches.md, "Guarantees"), kept against what one watcher was told:
  *
  * - Every change is in a state that was sent, or there was a gap. So once all replicas are equal, a watcher that has heard everything knows of each
  *   key what is there. After a gap it begins anew: with what it is sent until `synced`, or with what it reads then.

@@ -1,0 +1,100 @@
+/**
+ * Runs the commands and TypeScript samples of the guides in docs/develop, in page order, against one cluster.
+ *
+ * A `ts` block that starts with `// name.ts` is a module that other samples import. Every other `ts` block is a program, and the `text` block
+ * after it is its output. Commands that use grpcurl are skipped where it isn't installed.
+ *
+ * @module-tag slow
+ */
+
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { root, runCommand } from '../../tools/command.ts';
+import { PageExamples } from '../support/page-examples.ts';
+import { type TranscriptStep, transcriptOf } from '../support/transcript.ts';
+
+interface Sample {
+  readonly file: string;
+  readonly code: string;
+  readonly line: number;
+  /** Undefined for a module. */
+  readonly output: readonly string[] | undefined;
+}
+
+const guides = join(root, 'docs/develop');
+const pages = readdirSync(guides)
+  .filter((name) => name.endsWith('.md'))
+  .map((name) => {
+    const text = readFileSync(join(guides, name), 'utf8');
+    return { name, text, samples: samplesOf(name, text) };
+  });
+const samples = pages.flatMap((page) => page.samples);
+const hasGrpcurl = (process.env['PATH'] ?? '')
+  .split(delimiter)
+  .some((folder) => existsSync(join(folder, 'grpcurl')));
+
+let examples: PageExamples;
+let project: string;
+
+function samplesOf(name: string, text: string): Sample[] {
+  const blocks = text.matchAll(/^```ts\n(.*?)^```\n(?:\n```text\n(.*?)\n```$)?/gms);
+  return [...blocks].map(({ 1: code = '', 2: output, index }) => {
+    const line = text.slice(0, index).split('\n').length;
+    const module = /^\/\/ (\S+\.ts)\n/.exec(code)?.[1];
+    if (module === undefined && output === undefined) throw new Error(`${name}:${line} shows no output`);
+    return { file: module ?? `${name}-${line}.ts`, code, line, output: output?.split('\n') };
+  });
+}
+
+function programStep({ file, line, output }: Sample): TranscriptStep[] {
+  if (output === undefined) return [];
+  const command = `"${process.execPath}" --conditions=@kindred/source "$PROJECT/${file}"`;
+  return [{ prompt: 'shell', command, expected: output, line }];
+}
+
+beforeAll(async () => {
+  // The samples must be inside the client's package to import it by name.
+  project = mkdtempSync(join(root, 'clients/typescript/.snippets-'));
+  examples = await PageExamples.start({ nodes: 3, data: './.kindred/dev' });
+  for (const { file, code, line } of samples) {
+    // Writing through the page's shell replaces the default ports with those of this cluster.
+    const command = `PROJECT="${project}"; cat >"$PROJECT/${file}" <<'SAMPLE'\n${code}SAMPLE`;
+    await examples.run({ prompt: 'shell', command, expected: [], line });
+  }
+});
+
+afterAll(async () => {
+  rmSync(project, { recursive: true, force: true });
+  await examples.stop();
+});
+
+test('the guides that include the setup steps agree on them', () => {
+  const setups = pages.flatMap(({ text }) => /^## Set up a project\n.*?^## /ms.exec(text) ?? []);
+  expect(setups).toHaveLength(2);
+  expect(setups[0]).toBe(setups[1]);
+});
+
+describe.each(pages)('$name', ({ text, samples }) => {
+  const steps = [...transcriptOf(text), ...samples.flatMap(programStep)].sort((a, b) => a.line - b.line);
+  for (const step of steps) {
+    test.skipIf(step.command.startsWith('grpcurl') && !hasGrpcurl)(`line ${step.line}`, () =>
+      examples.run(step),
+    );
+  }
+});
+
+test('the samples compile in a strict project', async () => {
+  expect(samples.length).toBeGreaterThan(20);
+  const options = [
+    ...['--noEmit', '--strict', '--noUncheckedIndexedAccess', '--exactOptionalPropertyTypes'],
+    ...['--skipLibCheck', '--ignoreConfig'],
+    ...['--target', 'es2023', '--lib', 'es2023,esnext.disposable', '--types', 'node'],
+    ...['--module', 'nodenext', '--allowImportingTsExtensions', '--customConditions', '@kindred/source'],
+  ];
+  const files = samples.map(({ file }) => join(project, file));
+  const { output } = await runCommand(join(root, 'node_modules/.bin/tsc'), [...options, ...files], {
+    timeoutMs: 280_000,
+  });
+  expect(output).toBe('');
+});
