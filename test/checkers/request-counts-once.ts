@@ -1,5 +1,5 @@
 /**
- * A write that is retried with one request id counts once (docs/concepts/consistency.md, "Outcomes and retries").
+ * A write that is retried with one request id counts once (docs/develop/retries.md).
  *
  * No answer shows two versions of one request (docs/internals/causality.md, "Request ids"). A record may hold several, because the
  * next write with a context supersedes all of them.
