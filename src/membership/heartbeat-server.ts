@@ -94,7 +94,7 @@ export class HeartbeatServer {
       const { hello, isMember, admit, witness, outdated: outdatedOf } = this.#dependencies;
       const greeted = caller !== undefined;
       const mismatch = greeted ? undefined : refusalOf(request.hello, hello(), isMember, stream, admit);
-      if (mismatch !== undefined && request.hello !== undefined)
+      if (mismatch !== undefined && request.hello !== undefined && !stream.impostor?.(request.hello.nodeId))
         this.#dependencies.onMismatch?.(request.hello);
       const judged = greeted || mismatch !== undefined ? undefined : request.hello;
       const outdated = judged === undefined ? undefined : outdatedOf?.(judged);

@@ -229,7 +229,8 @@ export class PeerLocator {
    * other addresses must have the store that this node knows, a copy of it, or an empty one.
    */
   #isOfOtherCluster(hello: Hello, own: Hello): boolean {
-    if (hello.configuration === own.configuration || hello.openedAtMark === 0) return false;
+    const isEmpty = hello.openedAtMark === 0 && hello.mapNumber <= 1;
+    if (hello.configuration === own.configuration || isEmpty) return false;
     const known = this.#deps.lastStoreOf?.(hello.nodeId);
     return known !== undefined && known !== hello.replicaId && known !== hello.formerReplicaId;
   }

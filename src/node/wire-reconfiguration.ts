@@ -2,11 +2,12 @@
 
 import { softwareVersion } from '../config/software-version.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
-import { type ClusterMap, decodeMap, membersOf } from '../core/layout/cluster-map.ts';
+import { type ClusterMap, decodeMap } from '../core/layout/cluster-map.ts';
 import { encodeAddress, type MemberAddress } from '../core/layout/member-address.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { isOfLostPart } from '../core/layout/recovered-map.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
+import { mayAdoptMap } from '../core/membership/stranger-map.ts';
 import { unthrottled } from '../core/repair/throttle.ts';
 import type { FrameStream } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
@@ -150,10 +151,14 @@ export function wireReconfiguration(
   const learnFromStranger = (node: NodeId, address: MemberAddress): Promise<void> =>
     learn(`${node} ${encodeAddress(address)}`, async () => {
       const map = await askOn(peers.joiningStream(node, address), mapTimeoutMs);
-      if (map === undefined || map.partitions !== layout.partitions) return undefined;
-      // The stranger may belong to another cluster with the same id. A store with data follows only the cluster it came from.
-      const isEmpty = identity.openedAtMark === 0 && membersOf(map).some(({ id }) => id === layout.self.id);
-      return isEmpty || map.origin === layout.map.origin ? map : undefined;
+      const situation = {
+        self: layout.self.id,
+        map: layout.map,
+        isNewStore: identity.openedAtMark === 0,
+        hasMetMember: layout.others.some(({ id }) => replica.judged.log.lastStoreOf(id) !== undefined),
+        isAnyMemberUp: layout.others.some(({ id }) => peers.isUp(id)),
+      };
+      return map !== undefined && mayAdoptMap(situation, node, map) ? map : undefined;
     });
   const learnFrom = (node: NodeId, address?: MemberAddress): Promise<void> => {
     if (address !== undefined) return learnFromStranger(node, address);

@@ -62,7 +62,8 @@ export class GreetedPeers<Stream extends GreetedStream> {
   greet(incoming: Stream, hello: Hello | undefined): string | undefined {
     const { hello: self, isMember, onGreeted, onMismatch, onRefused, setBack } = this.#dependencies;
     let reason = refusalOf(hello, self(), isMember, incoming, this.#dependencies.admit);
-    if (reason !== undefined && hello !== undefined) onMismatch?.(hello);
+    if (reason !== undefined && hello !== undefined && !incoming.impostor?.(hello.nodeId))
+      onMismatch?.(hello);
     // The control channel tells the caller that it must stop. Here it is only prevented from handing out dots.
     if (reason === undefined && hello !== undefined) reason = setBack?.(hello);
     const earlier = hello === undefined ? undefined : this.#byNode.get(hello.nodeId);
