@@ -95,6 +95,7 @@ test('a resumed backup has the buckets that the cluster has now', async () => {
   expect([code, out]).toEqual([0, 'default: 1 record\ncarts: 1 record\norders: 1 record\n']);
   expect(err).toContain('bucket old was deleted after the backup started');
   expect(['default', 'carts', 'orders'].map(savedKey)).toEqual(['of-map-7', 'of-map-12', 'of-map-12']);
+  expect(savedKey('earlier-7/carts')).toBe('of-map-7');
   const { configuration } = JSON.parse(readFileSync(join(path, 'backup.json'), 'utf8'));
   expect(configuration.buckets).toContainEqual({ name: 'orders' });
   expect((await runCommandLine(endpoint, ['restore', path, '--check'])).out).toContain('good: 3 records');

@@ -1,6 +1,6 @@
 /** Exports all buckets of a cluster into a directory, in files of a limited size that are read again once they are written. */
 
-import { mkdir, readdir, rm } from 'node:fs/promises';
+import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { AccessServiceDefinition, GetAccessResponse } from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
@@ -27,6 +27,8 @@ export interface BackupOptions {
   readonly onProgress: (bucket: string, progress: number, records: number) => void;
 }
 
+/** Names the directory that keeps the files of buckets that start over. */
+const earlierPrefix = 'earlier-';
 /** About how many bytes of lines a file gets, before it is compressed. */
 const fileBytes = 256 * 1024 * 1024;
 
@@ -77,7 +79,10 @@ export async function openBackup(
     buckets,
   };
   await writeManifest(directory, manifest);
-  for (const { name } of obsolete) await rm(join(directory, name), { force: true });
+  // If a bucket really was re-created, these files may be the only copy of its old keys.
+  const earlier = join(directory, `${earlierPrefix}${found?.mapNumber ?? 0}`);
+  if (obsolete.length > 0) await mkdir(earlier, { recursive: true });
+  for (const { name } of obsolete) await rename(join(directory, name), join(earlier, name));
   return manifest;
 }
 
@@ -101,7 +106,9 @@ function bucketsToSave(
     if (before === undefined && found !== undefined)
       note(`bucket ${name} was created after the backup started, and is included`);
     if (before !== undefined && before.files.length > 0) {
-      note(`bucket ${name} is saved again from the start, because it may have been deleted and re-created`);
+      note(
+        `bucket ${name} is saved again from the start, because it may have been deleted and re-created. Its earlier files move to ${earlierPrefix}${found?.mapNumber ?? 0}/, which a restore ignores`,
+      );
       obsolete.push(...before.files);
     }
     return { name, files: [], resumeToken: '', isDone: false };
@@ -208,7 +215,7 @@ async function accessOf(client: ClusterClient): Promise<unknown> {
   try {
     const access = await client.read((node) => node.call(AccessServiceDefinition, 'getAccess', {}));
     // Of tokens a cluster knows only hashes, and tells nobody.
-    return GetAccessResponse.toJSON({ ...access, tokens: [] });
+    return GetAccessResponse.toJSON({ ...access, tokens: [], mapNumber: undefined });
   } catch (error) {
     if (error instanceof CallFailure && error.code === 'PERMISSION_DENIED') return null;
     throw error;
