@@ -43,6 +43,7 @@ export function accessService({ clock, administration, layout }: AccessDependenc
       async getAccess() {
         const { mode, roles, identities, tokens, bucketQuotas = [] } = layout.map.access ?? openAccess;
         return {
+          mapNumber: layout.map.number,
           mode: modes[mode],
           roles: [adminRole, ...roles].map(({ name, grants }) => ({
             name,
@@ -62,7 +63,7 @@ export function accessService({ clock, administration, layout }: AccessDependenc
           })),
         };
       },
-      async changeAccess({ changes }, { rights }) {
+      async changeAccess({ changes, ifMapNumber }, { rights }) {
         if (changes.length === 0)
           throw invalid('changes', `is empty; give 1 to ${grouped(changesMax)} items`);
         if (changes.length > changesMax) throw tooLarge('changes', changes.length, changesMax, 'items');
@@ -70,7 +71,11 @@ export function accessService({ clock, administration, layout }: AccessDependenc
           changeOf(change, `changes[${index}]`, clock.wallMicros()),
         );
         const { map } = await accepted(
-          administration.changeAccess(wanted, (policy) => rights?.keepsAdministering(policy) ?? true),
+          administration.changeAccess(
+            wanted,
+            (policy) => rights?.keepsAdministering(policy) ?? true,
+            ifMapNumber,
+          ),
         );
         return { mapNumber: map.number };
       },

@@ -51,6 +51,7 @@ export interface Administration {
   changeAccess(
     changes: readonly AccessChange[],
     keepsAdministering: (policy: AccessPolicy) => boolean,
+    ifMapNumber?: number,
   ): Promise<DecidedMap | Refusal>;
 }
 

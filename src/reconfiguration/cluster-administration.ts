@@ -202,8 +202,9 @@ export class ClusterAdministration implements Administration {
   changeAccess(
     changes: readonly AccessChange[],
     keepsAdministering: (policy: AccessPolicy) => boolean,
+    ifMapNumber?: number,
   ): Promise<DecidedMap | Refusal> {
-    return this.#changeMap((map) => mapWithAccess(map, changes, keepsAdministering));
+    return this.#changeMap((map) => mapWithAccess(map, changes, keepsAdministering, ifMapNumber));
   }
 
   async #changeMap(change: (map: ClusterMap) => BucketChange): Promise<DecidedMap | Refusal> {

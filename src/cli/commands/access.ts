@@ -192,11 +192,13 @@ function addIdentityCommand(access: Command, context: CommandContext): void {
       return changeAccess(context, flags, { $case: 'deleteIdentity', value: name }, done);
     }
     return applyChange(context, flags, async (client) => {
-      const current = (await currentAccess(client)).identities.find((identity) => identity.name === name);
+      const { identities, mapNumber } = await currentAccess(client);
+      const current = identities.find((identity) => identity.name === name);
       const value = updatedIdentity(name, current, flags);
       const limits = value.quota === undefined ? '' : `; ${quotaText(value.quota)}`;
       return {
         change: { $case: 'identity', value },
+        ifMapNumber: mapNumber,
         done: `identity ${name}: ${value.roles.join(', ') || 'no roles'}${limits}`,
         warnings: removalWarnings(`identity ${name}`, settingsOf(current), settingsOf(value)),
       };
@@ -222,11 +224,13 @@ function addQuotaCommand(access: Command, context: CommandContext): void {
       ),
   ).action((bucket: string, flags: ConnectionFlags & QuotaOptions) =>
     applyChange(context, flags, async (client) => {
-      const current = (await currentAccess(client)).bucketQuotas.find((quota) => quota.bucket === bucket);
+      const { bucketQuotas, mapNumber } = await currentAccess(client);
+      const current = bucketQuotas.find((quota) => quota.bucket === bucket);
       const value = updatedBucketQuota(bucket, current, flags);
       const limits = quotaText(value.quota, value.storedBytes);
       return {
         change: { $case: 'bucketQuota', value },
+        ifMapNumber: mapNumber,
         done: limits === '' ? `bucket ${bucket} has no quota` : `bucket ${bucket} has its quota: ${limits}`,
         warnings: limits === '' ? [] : await missingBucketWarnings(client, [bucket]),
       };
@@ -296,6 +300,8 @@ async function missingBucketWarnings(client: ClusterClient, names: readonly stri
 type Change = NonNullable<AccessChange['change']>;
 
 interface PreparedChange {
+  /** The map version whose settings the change is based on. */
+  readonly ifMapNumber?: number | undefined;
   readonly change: Change;
   /** Printed when the change has succeeded, as are the warnings. */
   readonly done: string;
@@ -325,16 +331,37 @@ function applyChange(
     context,
     flags,
     async (client) => {
-      const { change, done, warnings = [] } = await prepare(client);
-      const { mapNumber } = await client.write((node) =>
-        node.call(AccessServiceDefinition, 'changeAccess', { changes: [{ change }] }),
-      );
+      const { done, warnings = [], mapNumber } = await sendChange(client, prepare);
       terminal.out(flags.json === true ? `${JSON.stringify({ mapNumber })}\n` : `${done}\n`);
       for (const warning of warnings) terminal.err(`warning: ${warning}\n`);
       return { exit: CLIENT_EXIT.ok };
     },
     { whenUnknown: `look whether it has happened (${clusterCommand(flags, 'access')}), or do it again` },
   );
+}
+
+const attemptsMax = 20;
+
+/** Prepares the change again if another one came first, so that it never restores a setting that was just removed. */
+async function sendChange(
+  client: ClusterClient,
+  prepare: (client: ClusterClient) => Promise<PreparedChange>,
+): Promise<PreparedChange & { readonly mapNumber: number }> {
+  for (let attempt = 1; ; attempt++) {
+    const prepared = await prepare(client);
+    const { change, ifMapNumber } = prepared;
+    const request = { changes: [{ change }], ifMapNumber };
+    try {
+      const { mapNumber } = await client.write((node) =>
+        node.call(AccessServiceDefinition, 'changeAccess', request),
+      );
+      return { ...prepared, mapNumber };
+    } catch (error) {
+      const isRejected = error instanceof CallFailure && error.code === 'FAILED_PRECONDITION';
+      if (!isRejected || ifMapNumber === undefined || attempt === attemptsMax) throw error;
+      if ((await currentAccess(client)).mapNumber === ifMapNumber) throw error;
+    }
+  }
 }
 
 function accessJson({ mode, roles, identities, bucketQuotas }: GetAccessResponse): object {

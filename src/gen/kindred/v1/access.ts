@@ -265,6 +265,8 @@ export interface GetAccessResponse {
   tokens: AccessToken[];
   /** The quotas of the buckets that have one, sorted by bucket name. */
   bucketQuotas: BucketQuota[];
+  /** The version of the cluster map that has these settings. Release 0.2.0 omits it. */
+  mapNumber?: number | undefined;
 }
 
 /** One change to the access control settings. */
@@ -302,6 +304,11 @@ export interface AccessChange {
 export interface ChangeAccessRequest {
   /** The changes to apply in order, from 1 to 1,000. */
   changes: AccessChange[];
+  /**
+   * Applies the changes only if the cluster map still has this version, from GetAccessResponse.map_number. Otherwise the call fails with
+   * FAILED_PRECONDITION. Default: no condition.
+   */
+  ifMapNumber?: number | undefined;
 }
 
 /** The result of changing the access control settings. */
@@ -1045,7 +1052,7 @@ export const GetAccessRequest: MessageFns<GetAccessRequest> = {
 };
 
 function createBaseGetAccessResponse(): GetAccessResponse {
-  return { mode: 0, roles: [], identities: [], tokens: [], bucketQuotas: [] };
+  return { mode: 0, roles: [], identities: [], tokens: [], bucketQuotas: [], mapNumber: undefined };
 }
 
 export const GetAccessResponse: MessageFns<GetAccessResponse> = {
@@ -1064,6 +1071,9 @@ export const GetAccessResponse: MessageFns<GetAccessResponse> = {
     }
     for (const v of message.bucketQuotas) {
       BucketQuota.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.mapNumber !== undefined) {
+      writer.uint32(48).uint64(message.mapNumber);
     }
     return writer;
   },
@@ -1121,6 +1131,14 @@ export const GetAccessResponse: MessageFns<GetAccessResponse> = {
             message.bucketQuotas.push(BucketQuota.decode(reader, reader.uint32()));
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.mapNumber = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1146,6 +1164,11 @@ export const GetAccessResponse: MessageFns<GetAccessResponse> = {
         : globalThis.Array.isArray(object?.bucket_quotas)
         ? object.bucket_quotas.map((e: any) => BucketQuota.fromJSON(e))
         : [],
+      mapNumber: isSet(object.mapNumber)
+        ? globalThis.Number(object.mapNumber)
+        : isSet(object.map_number)
+        ? globalThis.Number(object.map_number)
+        : undefined,
     };
   },
 
@@ -1166,6 +1189,9 @@ export const GetAccessResponse: MessageFns<GetAccessResponse> = {
     if (message.bucketQuotas?.length) {
       obj.bucketQuotas = message.bucketQuotas.map((e) => BucketQuota.toJSON(e));
     }
+    if (message.mapNumber !== undefined) {
+      obj.mapNumber = Math.round(message.mapNumber);
+    }
     return obj;
   },
 
@@ -1179,6 +1205,7 @@ export const GetAccessResponse: MessageFns<GetAccessResponse> = {
     message.identities = object.identities?.map((e) => Identity.fromPartial(e)) || [];
     message.tokens = object.tokens?.map((e) => AccessToken.fromPartial(e)) || [];
     message.bucketQuotas = object.bucketQuotas?.map((e) => BucketQuota.fromPartial(e)) || [];
+    message.mapNumber = object.mapNumber ?? undefined;
     return message;
   },
 };
@@ -1419,13 +1446,16 @@ export const AccessChange: MessageFns<AccessChange> = {
 };
 
 function createBaseChangeAccessRequest(): ChangeAccessRequest {
-  return { changes: [] };
+  return { changes: [], ifMapNumber: undefined };
 }
 
 export const ChangeAccessRequest: MessageFns<ChangeAccessRequest> = {
   encode(message: ChangeAccessRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.changes) {
       AccessChange.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.ifMapNumber !== undefined) {
+      writer.uint32(16).uint64(message.ifMapNumber);
     }
     return writer;
   },
@@ -1451,6 +1481,14 @@ export const ChangeAccessRequest: MessageFns<ChangeAccessRequest> = {
             message.changes.push(AccessChange.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.ifMapNumber = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1468,6 +1506,11 @@ export const ChangeAccessRequest: MessageFns<ChangeAccessRequest> = {
       changes: globalThis.Array.isArray(object?.changes)
         ? object.changes.map((e: any) => AccessChange.fromJSON(e))
         : [],
+      ifMapNumber: isSet(object.ifMapNumber)
+        ? globalThis.Number(object.ifMapNumber)
+        : isSet(object.if_map_number)
+        ? globalThis.Number(object.if_map_number)
+        : undefined,
     };
   },
 
@@ -1475,6 +1518,9 @@ export const ChangeAccessRequest: MessageFns<ChangeAccessRequest> = {
     const obj: any = {};
     if (message.changes?.length) {
       obj.changes = message.changes.map((e) => AccessChange.toJSON(e));
+    }
+    if (message.ifMapNumber !== undefined) {
+      obj.ifMapNumber = Math.round(message.ifMapNumber);
     }
     return obj;
   },
@@ -1485,6 +1531,7 @@ export const ChangeAccessRequest: MessageFns<ChangeAccessRequest> = {
   fromPartial(object: DeepPartial<ChangeAccessRequest>): ChangeAccessRequest {
     const message = createBaseChangeAccessRequest();
     message.changes = object.changes?.map((e) => AccessChange.fromPartial(e)) || [];
+    message.ifMapNumber = object.ifMapNumber ?? undefined;
     return message;
   },
 };
