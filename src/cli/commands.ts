@@ -55,11 +55,11 @@ export async function buildProgram(context: DevContext, version: string, name?: 
   const { terminal } = context;
   const program = new Command('kindred')
     .description(
-      'Kindred: a Dynamo-style key-value store for gRPC.\n' +
-        'Start a cluster with "kindred dev", then "kindred put KEY VALUE" and "kindred get KEY".',
+      'Kindred is a distributed key-value store with a gRPC API.\n' +
+        'Start a cluster with "kindred dev", then try "kindred put KEY VALUE" and "kindred get KEY".',
     )
     .version(version, '-V, --version')
-    .showHelpAfterError('(--help tells more)')
+    .showHelpAfterError('(use --help for more information)')
     .addHelpText('after', ALIAS_HELP)
     .addHelpText('after', EXIT_CODE_HELP)
     .configureOutput({ writeOut: (text) => terminal.out(text), writeErr: (text) => terminal.err(text) })

@@ -74,6 +74,7 @@ const methods: Readonly<Record<string, readonly [takes: string, request?: object
   'ClusterService/UpdateBucket': ['administer', { name: 'default', settings }],
   'ClusterService/DeleteBucket': ['administer', { name: 'default' }],
   'ClusterService/ExportConfiguration': ['inspect'],
+  'ClusterService/AdvanceRevisions': ['operate', { bucket: 'default' }],
   'ExportService/Export': ['read, inspect', { range: {} }],
   'ExportService/Import': ['write, delete, operate', { records: [{ key }] }],
   'AccessService/GetAccess': ['administer'],
