@@ -292,11 +292,11 @@ common(
   program
     .command('report')
     .description(
-      'compare, peers, latency, ycsb and matrix in a given time, then docs/reference/performance.md and its plots',
+      'run compare, peers, latency, ycsb and matrix in a given time, then write bench/results/report.md',
     ),
 )
   .option('--minutes <count>', 'how long all may take', count(600), 15)
-  .option('--render', 'measure nothing: write the document from the newest results of every command')
+  .option('--render', 'write the report from the newest results of every command, without measuring')
   .action(async (flags: SessionOptions & { minutes: number; render?: boolean }) => {
     if (flags.render === true) await renderReport();
     else await withSession(flags, (session: Session) => runReport(session, { minutes: flags.minutes }));

@@ -44,7 +44,7 @@ export interface ReportPlot {
   readonly svg: string;
 }
 
-/** What stands between the marks of the document. The long tables are in `longTables`. */
+/** The body of the report. `longTables` renders the tables that are too long for it. */
 export function reportText(
   results: ReportResults,
   plots: readonly { readonly title: string; readonly path: string }[],
@@ -99,7 +99,7 @@ export function reportText(
 export function longTables({ latency, sizes, matrix }: ReportResults): string {
   const parts: string[] = [
     '# All figures',
-    '`npm run bench -- report` writes this page. [Performance](../performance.md) names the machine and the versions.',
+    '`npm run bench -- report` writes this page. The [report](report.md) names the machine and the versions.',
     ...(latency === undefined ? [] : ['## Latency at fixed rates', latencyTable(latency)]),
     ...(sizes === undefined ? [] : ['## Engines and sizes of values', loadTable(sizes.rows, byName)]),
     ...(matrix === undefined

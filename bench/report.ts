@@ -1,22 +1,17 @@
 /**
- * `bench report`: runs what fits into the given time, and writes `docs/reference/performance.md`, its plots and its page of long tables from the
- * newest results of every command, also of those that take long and were run apart (sizes, overload, scale, nodes, cassandra).
+ * `bench report` runs the benchmarks that fit into the given time, then writes a report with plots and tables to `bench/results/`. The report
+ * uses the newest results of every command, including the slow ones that run separately (sizes, overload, scale, nodes and cassandra).
  */
 
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { runCompare } from './compare.ts';
 import { runLatency } from './latency.ts';
 import { runMatrix, usualValueBytes } from './matrix.ts';
 import { runPeers } from './peers.ts';
 import { longTables, plotsOf, type ReportResults, reportText } from './report-text.ts';
-import { newestResults, type Session, say } from './session.ts';
+import { newestResults, resultsDirectory, type Session, say } from './session.ts';
 import { runYcsb } from './ycsb-run.ts';
-
-const documents = join(import.meta.dirname, '..', 'docs');
-const documentPath = join(documents, 'performance.md');
-const begin = '<!-- bench: begin -->';
-const end = '<!-- bench: end -->';
 
 export interface ReportOptions {
   readonly minutes: number;
@@ -106,12 +101,12 @@ export async function runReport(session: Session, { minutes }: ReportOptions): P
     }
   }
   for (const name of leftOut)
-    say(`left out: ${name}. The document shows its newest results, if there are any.`);
+    say(`left out: ${name}. The report shows its newest results, if there are any.`);
   await renderReport();
   return worst;
 }
 
-/** Writes the document, the plots and the page of long tables. What stands outside of the marks in the document stays. */
+/** Writes the report, its plots and the page of long tables, replacing earlier ones. */
 export async function renderReport(): Promise<void> {
   const results: ReportResults = {
     compare: await newestResults('compare'),
@@ -126,21 +121,17 @@ export async function renderReport(): Promise<void> {
     cassandra: await newestResults('cassandra'),
   };
   const plots = plotsOf(results);
-  const directory = join(documents, 'performance');
-  await mkdir(directory, { recursive: true });
-  for (const { file, svg } of plots) await writeFile(join(directory, file), svg);
-  await writeFile(join(directory, 'all-figures.md'), longTables(results));
+  await mkdir(resultsDirectory, { recursive: true });
+  for (const { file, svg } of plots) await writeFile(join(resultsDirectory, file), svg);
+  await writeFile(join(resultsDirectory, 'all-figures.md'), longTables(results));
   const text = reportText(
     results,
-    plots.map(({ file, title }) => ({ title, path: `performance/${file}` })),
+    plots.map(({ file, title }) => ({ title, path: file })),
   );
-  const document = await readFile(documentPath, 'utf8');
-  const from = document.indexOf(begin);
-  const to = document.indexOf(end);
-  if (from < 0 || to < from) throw new Error(`${documentPath} has no ${begin} before ${end}`);
+  const documentPath = join(resultsDirectory, 'report.md');
   await writeFile(
     documentPath,
-    `${document.slice(0, from + begin.length)}\n\n${text}\n${document.slice(to)}`,
+    `# Benchmark report\n\n${text}\nSee [All figures](all-figures.md) for the long tables.\n`,
   );
   say(`written to ${documentPath}`);
 }

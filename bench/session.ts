@@ -69,7 +69,7 @@ export interface Versions {
 /** The bucket of `kindred-linearizable`. */
 export const linearizableBucket = 'agreed';
 
-const resultsDirectory = join(import.meta.dirname, 'results');
+export const resultsDirectory = join(import.meta.dirname, 'results');
 
 export class Session {
   readonly directory: string;
