@@ -69,7 +69,7 @@ export interface Versions {
 /** The bucket of `kindred-linearizable`. */
 export const linearizableBucket = 'agreed';
 
-export const resultsDirectory = join(import.meta.dirname, 'results');
+export const resultsDirectory: string = join(import.meta.dirname, 'results');
 
 export class Session {
   readonly directory: string;
