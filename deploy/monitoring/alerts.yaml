@@ -10,8 +10,8 @@ groups:
         annotations:
           summary: No node of {{ $labels.job }} can serve all keys.
           description: >-
-            Some keys lack a quorum of replicas, or no node answers. `kindred status` and /readyz of any node say which nodes are
-            missing. Bring one of them back; do not restart the others.
+            Some keys lack a quorum of replicas, or no node responds. `kindred status` and /readyz show which nodes are missing. Bring
+            one of them back, and don't restart the others.
 
       - alert: KindredNodeDown
         expr: max by (job, peer) (kindred_node_state) == 0
@@ -19,10 +19,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: No other node reaches {{ $labels.peer }} of {{ $labels.job }}.
+          summary: No other node can reach {{ $labels.peer }} of {{ $labels.job }}.
           description: >-
-            Its keys have one copy less to rely on. Look at its log for the exit code, and start it again. After exit code 2 mend the
-            configuration first, and after 3 the disk. If it runs, its log says why the nodes refuse each other.
+            Each of the node's keys has one replica fewer. Check its log and exit code, fix the cause, and restart it. If it is running,
+            its log says why the other nodes reject it. See docs/operating/troubleshooting.md.
 
       - alert: KindredNodesDisagree
         expr: >-
@@ -32,10 +32,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Only some nodes of {{ $labels.job }} reach {{ $labels.peer }}.
+          summary: Only some nodes of {{ $labels.job }} can reach {{ $labels.peer }}.
           description: >-
-            The network between them is broken in part. The lower table of `kindred status` shows between which nodes. Mend the network,
-            and do not restart nodes for it.
+            The network between some nodes is broken. The second table of `kindred status` shows which ones. Fix the network, and don't
+            restart the nodes.
 
       - alert: KindredNodeRestarts
         expr: changes(process_start_time_seconds[1h]) > 2 and on (job, instance) kindred_ready
@@ -45,8 +45,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has started {{ $value }} times within an hour."
           description: >-
-            Look for the last `fatal` line before each start in its log, and at whether the kernel killed it for want of memory. Each
-            crash makes the clocks of keys a little longer.
+            Look for the last `fatal` line before each start in the node's log, and check whether the kernel killed it for lack of
+            memory. Each crash makes the vector clocks of keys slightly longer.
 
       - alert: KindredRequestsFail
         expr: >-
@@ -58,8 +58,8 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail."
           description: >-
-            The label `reason` of kindred_requests_total names the cause, and docs/reference/errors.md explains it. With NOT_ENOUGH_REPLICAS bring
-            nodes back; with QUORUM_TIMEOUT look for a slow disk, machine or network.
+            The `reason` label of kindred_requests_total names the cause. For NOT_ENOUGH_REPLICAS, bring the missing nodes back. For
+            QUORUM_TIMEOUT, look for a slow disk, machine or network. See docs/operating/troubleshooting.md.
 
       - alert: KindredOverloaded
         expr: sum by (job, instance) (rate(kindred_shed_total{reason="NODE_OVERLOADED"}[5m])) > 0
@@ -67,10 +67,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} refuses requests, because it has more than it can do."
+          summary: "{{ $labels.instance }} is overloaded and rejects requests."
           description: >-
-            If its CPU is busy, spread the clients over all nodes, or send less. If it is not, the disk is slow: see
-            kindred_wal_fsync_seconds.
+            If the node's CPU is busy, spread the clients over all nodes or send fewer requests. Otherwise, check
+            kindred_wal_fsync_seconds for a slow disk.
 
       - alert: KindredDiskFillsUp
         expr: kindred_disk_free_bytes / kindred_disk_size_bytes < 0.2
@@ -78,10 +78,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} are free."
+          summary: "Only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free."
           description: >-
-            Make the disk larger, or delete data: the store needs the rest to compact its files, and a node whose disk is full stops. The
-            others are about as full.
+            Enlarge the disk or delete data. The store needs free space for compaction, and a node stops when its disk is full. The other
+            nodes are probably almost as full.
 
       - alert: KindredDiskAlmostFull
         expr: kindred_disk_free_bytes / kindred_disk_size_bytes < 0.1
@@ -89,9 +89,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} are free."
+          summary: "Only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free."
           description: >-
-            The node stops when a write does not fit. Make the disk larger now.
+            The node stops as soon as a write doesn't fit. Enlarge the disk now.
 
       - alert: KindredDamagedRecords
         expr: increase(kindred_damaged_records_total[1h]) > 0
@@ -99,10 +99,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has read damaged records from its disk."
+          summary: "{{ $labels.instance }} has read corrupt records from its disk."
           description: >-
-            They are repaired from the other replicas. If there are more than a few, replace the disk: stop the node, and start it with an
-            empty one.
+            Kindred repairs the records from the other replicas. If there are more than a few, replace the disk as described in
+            docs/operating/disaster-recovery.md.
 
       - alert: KindredHintsFillUp
         # 80 % of the default of hints.bytes_max. Change it if you have set that.
@@ -111,10 +111,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} can keep few further hints for nodes that are down."
+          summary: "{{ $labels.instance }} is running out of space for hints."
           description: >-
-            Bring the nodes back for which it keeps them (label `target`), or raise hints.bytes_max if the disk allows. Beyond it hints
-            are dropped, and writes at ANY and with sloppy hand-off are refused.
+            Bring back the nodes in the `target` label of kindred_hints_bytes, or raise hints.bytes_max if the disk has room. At the
+            limit, the node drops hints and rejects writes that use ANY or sloppy handoff.
 
       - alert: KindredBucketFillsUp
         expr: kindred_bucket_stored_bytes > 0.9 * kindred_bucket_stored_bytes_max
@@ -133,10 +133,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has not been level with {{ $labels.peer }} for {{ $value | humanizeDuration }}."
+          summary: "{{ $labels.instance }} has not synced with {{ $labels.peer }} for {{ $value | humanizeDuration }}."
           description: >-
-            Look for `comparing with` in the logs of both. A node that reads its trees again says `not-ready`. After a long absence or on a
-            new disk, this is usual until the node is filled; `kindred repair --watch` shows how far it is.
+            This is normal while a node rebuilds an empty disk or catches up after a long absence. `kindred repair --watch` shows the
+            progress. Otherwise, search both nodes' logs for `comparing with`. See docs/operating/monitoring.md.
 
       - alert: KindredTombstonesOverdue
         expr: kindred_tombstones{state="overdue"} > 0
@@ -144,10 +144,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} cannot forget {{ $value }} deletions."
+          summary: "{{ $labels.instance }} cannot garbage-collect {{ $value }} tombstones."
           description: >-
-            They wait for a replica that has been away for long, and take disk space. Bring it back, or replace it by an empty node with
-            the same id.
+            The tombstones use disk space until a replica that has been down for a long time receives them. Restart that node, with an
+            empty disk if necessary, or replace it.
 
       - alert: KindredClocksDiffer
         expr: abs(kindred_clock_skew_seconds) > 1
@@ -157,8 +157,8 @@ groups:
         annotations:
           summary: "The clocks of {{ $labels.instance }} and {{ $labels.peer }} are {{ $value | humanizeDuration }} apart."
           description: >-
-            Find the node that all others differ from, and set its clock by NTP, slowly if it is ahead. In buckets with last-write-wins
-            its writes win or lose wrongly.
+            Find the node that differs from all others, and correct its clock with NTP. If the clock is ahead, adjust it gradually. Until
+            then, the wrong write can win in last-write-wins buckets.
 
       - alert: KindredCertificateExpires
         expr: kindred_certificate_days_left < 7
@@ -168,8 +168,9 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanize }} days."
           description: >-
-            Then neither clients nor other nodes accept it ({{ $labels.certificate }}). Make a new one with `kindred certs` and put it in
-            place of the old; the node takes it without a restart. Where a program renews certificates of a few days, ask for less here.
+            After the {{ $labels.certificate }} certificate expires, clients and other nodes reject this node. Issue a new one with
+            `kindred certs` and replace the files. The node loads them without a restart. Lower this threshold if you use short-lived
+            certificates.
 
       - alert: KindredJwtKeysMissing
         expr: kindred_jwt_keys == 0

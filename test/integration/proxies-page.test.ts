@@ -1,0 +1,133 @@
+/**
+ * Runs a client through real nginx and HAProxy processes that use the configurations of docs/operating/proxies.md.
+ *
+ * @module-tag slow
+ */
+
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { delimiter, join } from 'node:path';
+import { afterAll, beforeAll, expect, onTestFailed, onTestFinished, test } from 'vitest';
+import { Client } from '../../clients/typescript/src/index.ts';
+import { freePortBase } from '../../tools/free-ports.ts';
+import { Conversation } from '../support/conversation.ts';
+import { type LocalNodes, startLocalNodes } from '../support/local-nodes.ts';
+
+const page = readFileSync(new URL('../../docs/operating/proxies.md', import.meta.url), 'utf8');
+
+interface Proxy {
+  /** The name of the program, and the language of its code block on the page. */
+  readonly name: string;
+  readonly debianPackage: string;
+  /** Adds what the test needs to the page's block: paths that work without root privileges, or logging. */
+  configFile(block: string): string;
+  args(directory: string, file: string): readonly string[];
+  /** What the proxy logs once its health checks have passed. */
+  readonly healthyLines: readonly string[];
+}
+
+const proxies: readonly Proxy[] = [
+  {
+    name: 'nginx',
+    debianPackage: 'nginx-light',
+    configFile: (block) => {
+      const modules = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'];
+      const paths = modules.map((name) => `${name}_temp_path ${name};`).join(' ');
+      return `daemon off; master_process off; pid nginx.pid; events {} http { access_log off; ${paths}\n${block}}`;
+    },
+    args: (directory, file) => ['-e', 'stderr', '-p', directory, '-c', file],
+    healthyLines: [],
+  },
+  {
+    name: 'haproxy',
+    debianPackage: 'haproxy',
+    configFile: (block) => `${block}  option log-health-checks\n`,
+    args: (_directory, file) => ['-db', '-f', file],
+    healthyLines: ['n1', 'n2', 'n3'].map((id) => `kindred/${id} succeeded, reason: Layer7 check passed`),
+  },
+];
+
+let cluster: LocalNodes;
+
+beforeAll(async () => {
+  cluster = await startLocalNodes(3);
+});
+afterAll(() => cluster.stop());
+
+/** Returns the page's configuration with the ports of this test. */
+function blockOf({ name }: Proxy, proxyPort: number): string {
+  const block = new RegExp(`^\`\`\`${name}\\n(.*?)^\`\`\``, 'ms').exec(page)?.[1];
+  if (block === undefined) throw new Error(`the page has no ${name} block`);
+  expect(new Set(block.match(/[\w.]+(?=:\d)/g))).toEqual(new Set(['127.0.0.1']));
+  const ports = new Map([['8400', proxyPort]]);
+  for (const [index, { node }] of cluster.nodes.entries()) {
+    ports.set(`740${index}`, node.addresses.client).set(`760${index}`, node.addresses.http);
+  }
+  return block.replaceAll(/(?<=:|\bport )\d+/g, (port) => {
+    if (!ports.has(port)) throw new Error(`the page uses the unknown port ${port}`);
+    return String(ports.get(port));
+  });
+}
+
+/** Starts the proxy for the current test, and returns a client that reaches the cluster through it. */
+async function clientBehind(proxy: Proxy, program: string): Promise<Client> {
+  const port = await freePortBase(1);
+  const directory = mkdtempSync(join(tmpdir(), 'kindred-proxy-'));
+  const file = join(directory, 'proxy.conf');
+  writeFileSync(file, proxy.configFile(blockOf(proxy, port)));
+  const running = new Conversation(program, proxy.args(directory, file), {});
+  // Retries would hide a stream that the proxy has cut off.
+  const client = new Client([`127.0.0.1:${port}`], { timeoutMs: 60_000, attempts: 1 });
+  onTestFailed(() => console.error(running.lines.join('\n')));
+  onTestFinished(async () => {
+    client.close();
+    await running.end('SIGTERM');
+    rmSync(directory, { recursive: true, force: true });
+  });
+  for (const text of proxy.healthyLines) await running.until((line) => line.includes(text), 0);
+  await expect.poll(() => client.get('default', 'absent')).toMatchObject({ state: 'absent' });
+  return client;
+}
+
+test.for(proxies)('puts, a watch and a 3 MB pipeline pass through $name', async (proxy, { skip }) => {
+  const program = [...(process.env['PATH'] ?? '').split(delimiter), '/usr/sbin']
+    .map((directory) => join(directory, proxy.name))
+    .find(existsSync);
+  if (program === undefined) {
+    return skip(`${proxy.name} is not installed (Debian: apt install ${proxy.debianPackage})`);
+  }
+  const client = await clientBehind(proxy, program);
+
+  const prefix = `${proxy.name}/watched/`;
+  const keys = ['a', 'b', 'c'].map((name) => prefix + name);
+  const changed = new Set<string>();
+  for await (const event of client.watch('default', { prefix, signal: AbortSignal.timeout(60_000) })) {
+    if (event.kind === 'synced') for (const key of keys) await client.put('default', key, 'value');
+    if (event.kind === 'change' && changed.add(event.text).size === keys.length) break;
+  }
+  expect([...changed].sort()).toEqual(keys);
+
+  const largestValue = new Uint8Array(1024 * 1024).fill(7);
+  await client.put('default', `${proxy.name}/large`, largestValue);
+  const read = await client.get('default', `${proxy.name}/large`);
+  expect(read.state === 'found' && Buffer.compare(read.value.data, largestValue)).toBe(0);
+
+  const rows = 3000;
+  const pipeline = client.pipeline();
+  const failures = new Set<string>();
+  for (let row = 0; row < rows; row++) {
+    await pipeline.ready;
+    pipeline
+      .put('default', `${proxy.name}/row/${row}`, new Uint8Array(1000))
+      .catch((error: Error) => failures.add(error.message));
+  }
+  await pipeline.close();
+  expect([...failures]).toEqual([]);
+  expect(await client.count('default', { prefix: `${proxy.name}/row/` })).toBe(rows);
+
+  // Clients need the error detail in the trailers to tell what happened to a write.
+  await expect(client.put('missing', 'key', 'value')).rejects.toMatchObject({
+    reason: 'BUCKET_UNKNOWN',
+    outcome: 'NOT_APPLIED',
+  });
+});

@@ -1,0 +1,36 @@
+/** The configurations and server commands of docs/operating/running.md are valid. They name other machines, so no node is started. */
+
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, expect, test } from 'vitest';
+
+const root = join(import.meta.dirname, '../..');
+const directory = mkdtempSync(join(tmpdir(), 'kindred-running-'));
+afterAll(() => rmSync(directory, { recursive: true, force: true }));
+
+function findAll(name: string, pattern: RegExp): string[] {
+  return readFileSync(join(root, 'docs/operating', name), 'utf8').match(pattern) ?? [];
+}
+
+const serverArguments = /(?<=^kindred )server .*$/gm;
+const [threeNodes = '', sixNodes = ''] = findAll('running.md', /(?<=^```yaml\n).*?(?=^```)/gms);
+const [startOne = ''] = findAll('running.md', serverArguments);
+const [joinCluster = ''] = findAll('growing.md', serverArguments);
+
+test.each([
+  ['three nodes', threeNodes, startOne, { node: 'n1', members: { length: 3 } }],
+  ['two nodes on each machine', sixNodes, startOne, { node: 'n1', members: { length: 6 } }],
+  [
+    'a joining node with the same file, as in growing.md',
+    threeNodes,
+    `${joinCluster} --config shop-eu.yaml`,
+    { node: 'n4', members: [{ zone: 'rack-d' }], join: [{ host: '10.0.0.1' }] },
+  ],
+])('%s', (_name, file, command, expected) => {
+  writeFileSync(join(directory, 'shop-eu.yaml'), file);
+  const args = [join(root, 'src/main.ts'), ...command.split(' '), '--print-config'];
+  const printed = execFileSync(process.execPath, args, { cwd: directory, encoding: 'utf8' });
+  expect(JSON.parse(printed)).toMatchObject(expected);
+});
