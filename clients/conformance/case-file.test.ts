@@ -6,9 +6,10 @@ import { loadGroups } from './case-file.ts';
 
 const page = readFileSync(join(root, 'clients/README.md'), 'utf8');
 
-test.for(loadGroups())('clients/README.md has as many cases of "$group" as there are', ({ group, cases }) => {
-  const row = page.split('\n').find((line) => line.startsWith(`| ${group} |`)) ?? '';
-  const passed = row.split('|').slice(2, -1).map(Number);
-  expect(passed.length).toBeGreaterThan(0);
-  expect(new Set(passed)).toEqual(new Set([cases.length]));
+test('clients/README.md has the current number of cases', () => {
+  expect(page).toContain(`pass all ${loadGroups().flatMap(({ cases }) => cases).length} cases`);
+});
+
+test('the example in clients/README.md is the tested cart.js', () => {
+  expect(page).toContain(readFileSync(join(root, 'clients/typescript/examples/cart.js'), 'utf8'));
 });

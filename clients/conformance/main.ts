@@ -6,7 +6,7 @@
  *     npm run conformance -- --secure              against nodes that ask for TLS and certificates
  *     npm run conformance -- --case siblings       the cases whose title contains the text
  *     npm run conformance -- --require-all         a client that is left out is a failure
- *     npm run conformance -- --write               the table in clients/README.md; all clients, all cases
+ *     npm run conformance -- --write               the summary in clients/README.md; all clients, all cases
  *     npm run conformance -- --write A.json ...    likewise, from what runs with --json have written, also on several machines
  *     npm run conformance -- --mutate all          bugs in the server, each of which the suite must find
  *     npm run conformance -- --contend 8           how long updates take when so many clients add to one set
@@ -27,7 +27,7 @@ import {
   failuresOf,
   failureText,
   type LeftOut,
-  markdownTable,
+  markdownSummary,
   terminalTable,
 } from './report.ts';
 import { meetStrangers } from './strangers.ts';
@@ -90,7 +90,7 @@ async function conform(groups: readonly Group[]): Promise<boolean> {
     results.some((result) => failuresOf(result).length > 0) ||
     strangers.some(({ status }) => status === 'failed');
   const someLeftOut = leftOut.length > 0 || strangers.some(({ status }) => status === 'left out');
-  if (options.write) writeTable(results, groups, failed);
+  if (options.write) writeSummary(results, groups, failed);
   if (results.length === 0) say('no client was tried\n');
   return !failed && results.length > 0 && !(options['require-all'] && someLeftOut);
 }
@@ -131,18 +131,18 @@ async function measureContention(clients: number): Promise<boolean> {
 const begin = '<!-- conformance: made by npm run conformance -- --write -->';
 const end = '<!-- end of conformance -->';
 
-function writeTable(results: readonly ClientResult[], groups: readonly Group[], failed: boolean): void {
+function writeSummary(results: readonly ClientResult[], groups: readonly Group[], failed: boolean): void {
   if (failed || options.case !== '' || results.length < languages.length) {
-    say('the table is written when all clients have passed all cases\n');
+    say('the summary is written when all clients have passed all cases\n');
     process.exitCode = 1;
     return;
   }
   const text = readFileSync(readme, 'utf8');
   const from = text.indexOf(begin);
   const to = text.indexOf(end);
-  if (from < 0 || to < from) throw new Error(`${readme} has no place for the table: ${begin} ... ${end}`);
+  if (from < 0 || to < from) throw new Error(`${readme} has no place for the summary: ${begin} ... ${end}`);
   const before = text.slice(0, from + begin.length);
-  writeFileSync(readme, `${before}\n\n${markdownTable(results, groups)}\n\n${text.slice(to)}`);
+  writeFileSync(readme, `${before}\n\n${markdownSummary(results, groups)}\n\n${text.slice(to)}`);
 }
 
 /** What earlier runs have found, one client each or several. */
@@ -162,7 +162,7 @@ if (options.list) {
 } else if (options.write && files.length > 0) {
   const results = readResults(files);
   say(`${terminalTable(results, groups)}\n${failureText(results, [])}`);
-  writeTable(
+  writeSummary(
     results,
     groups,
     results.some((result) => failuresOf(result).length > 0),

@@ -56,13 +56,11 @@ export function terminalTable(results: readonly ClientResult[], groups: readonly
   return table.toString();
 }
 
-/** For clients/README.md. */
-export function markdownTable(results: readonly ClientResult[], groups: readonly Group[]): string {
-  const rows = rowsOf(results, groups);
-  const lines = groups.map(({ group }, index) => [group, ...rows.map((row) => row[index + 1] ?? '')]);
-  const head = ['cases passed', ...rows.map(([name = '']) => name)];
-  const rule = ['---', ...results.map(() => '--:')];
-  return [head, rule, ...lines].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
+/** The sentence in clients/README.md, which is written only after every client has passed every case. */
+export function markdownSummary(results: readonly ClientResult[], groups: readonly Group[]): string {
+  const count = groups.reduce((sum, { cases }) => sum + cases.length, 0);
+  const clients = results.map(({ client, version }) => `${client} ${version}`);
+  return `These clients pass all ${count} cases: ${clients.join(', ')}.`;
 }
 
 /** Each failure with its problem, and who was left out and why. */
