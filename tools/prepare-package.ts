@@ -30,6 +30,14 @@ async function compile(): Promise<void> {
     output: {
       dir: folder,
       format: 'esm',
+      // Each group takes its static imports along. Without groups, every combination of shared modules becomes a file.
+      codeSplitting: {
+        groups: [
+          { name: 'program', test: /src\/cli\/program\.ts$/, priority: 3 },
+          { name: 'client', test: /src\/cli\/(run-command|commands\/get)\.ts$/, priority: 2 },
+          { name: 'transfer', test: /src\/cli\/commands\/(backup|restore|export)\.ts$/, priority: 1 },
+        ],
+      },
       banner: ({ moduleIds }) => (moduleIds.some((id) => id.includes('/@bufbuild/')) ? licence : ''),
     },
   });
