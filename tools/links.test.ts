@@ -7,7 +7,7 @@ import { expect, test } from 'vitest';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const pages = globSync(
-  ['*.md', '{docs,proto,bench,test,.github}/**/*.md', 'clients/{*.md,conformance/*.md}'],
+  ['*.md', '{docs,proto,bench,test,.github}/**/*.md', 'clients/{*.md,*/*.md}', 'deploy/*.md'],
   { cwd: root },
 ).sort();
 

@@ -96,6 +96,8 @@ function dashAdvice(command: Command, error: string): string {
   const names = command.registeredArguments.map((argument) => argument.name().toUpperCase());
   if (!error.startsWith('error: unknown option') || names.length === 0 || error.includes('Did you mean'))
     return '';
+  // Paths and names rarely begin with a dash, so the option itself is the likelier mistake.
+  if (!names.some((name) => ['KEY', 'VALUE'].includes(name))) return '';
   const file = names.includes('VALUE') ? ', or give the value with --file or on standard input' : '';
   return `A ${names.join(' or ')} that begins with - needs -- before it: kindred ${command.name()} [options] -- ${names.join(' ')}${file}\n`;
 }

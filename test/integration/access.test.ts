@@ -208,7 +208,7 @@ test('an access command changes only the settings that it names', async () => {
   expect(await after('identity shop --role admin --clear-certificates --bytes-per-second 0')).toMatchObject({
     identities: [{ roles: ['admin'], certificates: [], quota: { ...quota, bytesPerSecond: 0 } }],
   });
-  expect((await run('access identity shop')).err).toContain('no longer has role admin, a quota');
+  expect((await run('access identity shop')).err).toContain('no longer has role admin, the quota');
 
   await run('access quota default --stored-bytes 5000 --bytes-per-second 9');
   expect(await after('quota default --operations-per-second 500')).toMatchObject({

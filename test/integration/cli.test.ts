@@ -265,6 +265,8 @@ describe('against a cluster of three', () => {
     await expect.poll(async () => (await kindred('put', 'k', 'v', '--level', 'all')).code).toBe(0);
     dev.type('kill n9');
     await dev.until(/no node n9: there are n1, n2, n3/, before);
+    dev.type('add cart milk');
+    await dev.until(/takes no arguments/, before);
     dev.type('nonsense');
     await dev.until(/commands: kill n2/, before);
   });

@@ -263,7 +263,7 @@ function settingsOf(identity: Identity | undefined): readonly string[] {
   return [
     ...identity.roles.map((role) => `role ${role}`),
     ...identity.certificates.map((name) => `certificate ${name}`),
-    ...(identity.quota === undefined ? [] : ['a quota']),
+    ...(identity.quota === undefined ? [] : [`the quota ${quotaText(identity.quota)}`]),
   ];
 }
 

@@ -270,7 +270,7 @@ function tellBuckets({ buckets }: RestoreReport, terminal: Terminal): void {
   for (const { into, totals } of buckets) {
     const { merged, contained, kept, failed, failures } = totals;
     terminal.out(`${into}: ${recordsText(merged)}, already there: ${grouped(contained)}\n`);
-    if (kept > 0) terminal.err(`${into}: ${grouped(kept)} keys have another value by now, which stays\n`);
+    if (kept > 0) terminal.err(`${into}: keys that keep a newer value: ${grouped(kept)}\n`);
     for (const failure of failures) terminal.err(`${failure}\n`);
     if (failed > 0) terminal.err(`${into}: not restored: ${recordsText(failed)}\n`);
   }

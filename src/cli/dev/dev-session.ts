@@ -358,6 +358,8 @@ class DevSession {
     await this.ready.promise;
     if (this.stopping) return;
     if (CLIENT_COMMANDS.includes(verb)) return await this.client.run(words);
+    if (verb === 'add' && id !== undefined)
+      return this.say('add starts a new node and takes no arguments. To store a value, type: put KEY VALUE');
     if (verb === 'add') return this.inBackground(this.memberChanges.add());
     const nodes = this.cluster.ids.join(', ');
     if (!['kill', 'stop', 'start', 'remove', 'replace'].includes(verb) || id === undefined) {
@@ -370,7 +372,8 @@ class DevSession {
     const isStartable =
       isDevNode(id) && (this.plan.external.includes(id) || existsSync(join(this.folder.path, id)));
     if (!this.cluster.ids.includes(id) && !(verb === 'start' && isStartable)) {
-      this.say(`no node ${escapeControls(id)}: there are ${nodes}`);
+      const advice = verb === 'remove' ? '. To delete a key, type: delete KEY' : '';
+      this.say(`no node ${escapeControls(id)}: there are ${nodes}${advice}`);
       return;
     }
     if (verb === 'remove') return this.inBackground(this.memberChanges.remove(id));

@@ -23,7 +23,7 @@ export function promptWords(line: string): string[] {
     if (singleQuoted !== undefined) return singleQuoted;
     if (/^["']/.test(word))
       throw new UsageError(
-        `the word that starts with ${word} needs a closing ${word[0]} followed by a space or the end of the line`,
+        `the word that starts with ${word} needs a closing ${word[0]} followed by a space or the end of the line. Put single quotes around JSON`,
       );
     return word;
   });

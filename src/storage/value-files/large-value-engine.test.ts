@@ -124,7 +124,7 @@ describe('with LevelDB', () => {
     await engine.removeRange?.(all);
     timePasses();
     // The last file may still be written.
-    await vi.waitFor(async () => expect(await sizesOfFiles()).toHaveLength(1));
+    await expect.poll(sizesOfFiles).toHaveLength(1);
   });
 
   test('what a process had half written when it died is given back, and nothing else', async () => {
