@@ -2,7 +2,8 @@
  * All calls between nodes in one table: what each asks and answers, the maximum sizes, on which channel it may be sent, and which
  * nodes may answer it. The encoder, the sending side (`peer-link.ts`) and the answering side (`peer-server.ts`) use this table.
  *
- * To add a call, describe it in `proto/kindred/peer/v1/peer.proto`, add an entry here, and add a handler in `src/node/wiring.ts`.
+ * To add a call, describe it in `proto/kindred/peer/v1/peer.proto`, add an entry here, and add a handler in the `*-calls.ts` file
+ * of its service.
  *
  * Frames are written in one pass into one allocation, from the last byte to the first, because the length of a message comes
  * before its content. The generated encoder builds each nested message in an array of its own and copies it into the next. For a

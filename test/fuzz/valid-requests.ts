@@ -216,6 +216,8 @@ function partialOf(method: string, random: SeededRandom, contexts: readonly Uint
       return { name: random.pick(['', 'fuzzed']), settings: { ttl_ms: random.pick(['', '1000', '{']) } };
     case 'DeleteBucket':
       return { name: random.pick(['', 'default', 'fuzzed']) };
+    case 'AdvanceRevisions':
+      return { bucket: random.pick(['', 'fuzzed']), minRevision: random.pick([0, 2 ** 30, 2 ** 53 - 1]) };
     case 'ChangeAccess':
       return { changes: random.pick([[], [{}], several(random, () => accessChangeOf(random))]) };
     case 'GetAccess':

@@ -1,4 +1,4 @@
-/** Calls of ExportService, and the Pipeline call of an import. Their streams go through grpc-js; all other calls of the command line are unary, and make do without it. */
+/** The streams of ExportService, and the Pipeline stream of an import. They use grpc-js, which most other commands avoid loading. */
 
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import { connectivityState } from '@grpc/grpc-js';
