@@ -73,7 +73,9 @@ test('a disk that failed in the middle is not "not applied"', () => {
 });
 
 test('pairs that nobody documented, and reasons left out', () => {
-  expect(write(notApplied(14, 2))).toEqual([expect.stringContaining('which docs/reference/errors.md does not know')]);
+  expect(write(notApplied(14, 2))).toEqual([
+    expect.stringContaining('which docs/reference/errors.md does not know'),
+  ]);
   expect(write(notApplied(9, 0))).toHaveLength(1);
   expect(read(failed(14, 99))).toHaveLength(1);
   expect(read(failed(10, 25))).toEqual([expect.stringContaining('of a read')]);
