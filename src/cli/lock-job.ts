@@ -35,10 +35,11 @@ export async function runWhileHeld(
     watchdog.arm({ pid, terminateAtMs: killAtMs - graceMs / 2, killAtMs });
 
   arm();
-  const child = spawn(command, args, { stdio: 'inherit', env });
+  // The handlers come first, because a signal may arrive as soon as the job runs.
+  const signals = forwardSignals(() => child, tree);
+  const child: ChildProcess = spawn(command, args, { stdio: 'inherit', env });
   pid = child.pid;
   arm();
-  const signals = forwardSignals(child, tree);
   if (child.pid !== undefined) tree.addRoot(child.pid);
 
   const ended = new AbortController();
@@ -108,18 +109,18 @@ async function waitForBackground(tree: ProcessTree, command: string, terminal: T
 
 /** Forwards signals to the job. Any other fatal signal ends this process, and the watchdog then stops the job. */
 function forwardSignals(
-  child: ChildProcess,
+  child: () => ChildProcess,
   tree: ProcessTree,
 ): { last(): NodeJS.Signals | undefined; stop(): void } {
   let last: NodeJS.Signals | undefined;
   const toTree = (signal: NodeJS.Signals): void => {
     last = signal;
-    const hasExited = child.exitCode !== null || child.signalCode !== null;
+    const hasExited = child().exitCode !== null || child().signalCode !== null;
     if (hasExited && (signal === 'SIGINT' || signal === 'SIGQUIT')) tree.signal('SIGTERM');
     // The terminal has already sent Ctrl-C to the job, and many programs treat a second one as "exit without cleanup".
     else if (signal !== 'SIGINT' || !isInForeground()) tree.signal(signal);
   };
-  const toCommand = (signal: NodeJS.Signals): void => void child.kill(signal);
+  const toCommand = (signal: NodeJS.Signals): void => void child().kill(signal);
   for (const signal of STOP_SIGNALS) process.on(signal, toTree);
   for (const signal of USER_SIGNALS) process.on(signal, toCommand);
   return {
