@@ -124,8 +124,8 @@ export function clusterStatusText(
 
 function silentText(member: ClusterMember, status: ClusterStatus, flags: RepeatedFlags): string {
   const words = giveUpWords(member, status);
-  if (words === undefined) return `${member.id} does not answer\n`;
-  return `${member.id} does not answer. If it will never come back: ${clusterCommand(flags, 'cluster', ...words)}\n`;
+  if (words === undefined) return `${member.id} does not respond\n`;
+  return `${member.id} does not respond. If it will never come back: ${clusterCommand(flags, 'cluster', ...words)}\n`;
 }
 
 /** The `kindred cluster` command that continues without a member. Undefined if a replacement node has to be started first. */

@@ -1,5 +1,5 @@
 /**
- * Promise 6 (docs/concepts/consistency.md): a dot names one value, for ever (docs/internals/causality.md, "Dots, actors and epochs").
+ * Promise 6 (docs/concepts/consistency.md): a dot always identifies the same value (docs/internals/causality.md, "Dots, actors and epochs").
  *
  * Whoever shows a version under a dot shows the same one: value, clock, written-at and deadline, on every disk, in every
  * answer and at rest. The dot that a finished write was answered with belongs to that logical write alone, and is shown with

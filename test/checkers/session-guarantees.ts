@@ -1,5 +1,5 @@
 /**
- * Session guarantees (docs/concepts/consistency.md, "Sessions"): a read with `min_context` never answers with less than that, at
+ * Session guarantees (docs/concepts/consistency.md, "Sessions"): a read with `min_context` never returns an older state, at
  * any level and through any node, whatever failed meanwhile. And what makes them work: the answer to a write covers the write
  * itself and what its writer had seen.
  *

@@ -1,5 +1,5 @@
 /**
- * Values that merge by themselves (docs/develop/data-types.md): an acknowledged update is never lost, one that was reported as NOT_APPLIED never counts,
+ * CRDT values (docs/develop/data-types.md): an acknowledged update is never lost, one that was reported as NOT_APPLIED never counts,
  * and the changes of one update are made together or not at all. An update without retries counts exactly once, and one with retries at most
  * once for each attempt. A removal takes away what was acknowledged before it, and nothing that came after it.
  *

@@ -3,7 +3,7 @@
  *
  *     node test/membership/main.ts [--nodes 3,10,100,1000] [--seconds 60] [--seed 1] [--json] [--write]
  *
- * `--write` puts the table into docs/internals/gossip.md, and the plot beside it. Ends with exit code 1 when somebody did
+ * `--write` puts the table into docs/internals/gossip.md, and the plot beside it. The exit code is 1 if a node did
  * not learn of a failure, or took a live node for dead; 2 when the flags were wrong.
  */
 

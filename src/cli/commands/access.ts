@@ -90,7 +90,7 @@ function addWhoAmICommand(access: Command, context: CommandContext): void {
         else {
           const who =
             identity === ''
-              ? problem || 'nobody asks who you are'
+              ? problem || 'the cluster does not authenticate callers'
               : `${identity}: ${roles.join(', ') || 'no roles'}`;
           terminal.out(`${who}\n${modeSentence(answer.mode)}\n`);
         }

@@ -74,7 +74,7 @@ test('the status names members that do not answer, and how to replace them', asy
   const { out } = await run('status');
   expect(out).toMatch(/^n2 +member, failed +127/m);
   expect(out).toContain(
-    'n2 does not answer. If it will never come back: kindred cluster plan --replace n2=n4 --lost n2\n',
+    'n2 does not respond. If it will never come back: kindred cluster plan --replace n2=n4 --lost n2\n',
   );
   const json = JSON.parse((await run('status', '--json')).out);
   expect(json.members.map(({ liveness }: { liveness: string | null }) => liveness)).toEqual([

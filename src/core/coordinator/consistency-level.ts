@@ -1,5 +1,5 @@
 /**
- * Consistency levels: which replicas must answer, and how many of them. The table is the contract of `docs/concepts/consistency.md`.
+ * Consistency levels: which replicas must respond, and how many of them. The table is the contract of `docs/concepts/consistency.md`.
  * The names are Cassandra's, so that nobody has to learn new ones.
  *
  * A level is met among groups of nodes. A key has one group, its N home replicas. While its owners change it has two, the old
