@@ -1,1 +1,1 @@
-"""How much the client costs over the bare stub, and what pipelining gains."""
+"""Measures the client's overhead compared with the raw stub, and the gain from pipelining."""

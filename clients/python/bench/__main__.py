@@ -1,10 +1,10 @@
-"""Measures operations a second: bare stub, client, pipeline; prints one JSON line.
+"""Measures the throughput of the raw stub, the client and a pipeline, and prints one JSON line.
 
 ``python -m bench HOST:PORT[,HOST:PORT...] SECONDS [--async]``
 
-Values have 100 bytes; 64 operations are in flight, except in pipelines, which decide for themselves. The
-SECONDS of each measurement are cut into slices that take turns with those of the others, so that whatever
-else the machine does falls on all of them alike.
+Values are 100 bytes. There are 64 operations in flight, except in pipelines, which use their default
+limit. Each measurement runs for SECONDS in total. The measurements are interleaved in slices, so that
+background load affects them equally.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ from kindred.v1.kv_pb2_grpc import KeyValueServiceStub
 
 IN_FLIGHT = 64
 KEYS = 10_000
-"""Many more than are in flight: concurrent writes of one key wait for each other."""
+"""Far more keys than in-flight operations, because concurrent writes to one key are serialized."""
 SLICES = 4
 BUCKET = "default"
 VALUE = os.urandom(100)
 TIMEOUT_S = 5.0
 REFUSED = (grpc.RpcError, kindred.KindredError)
-"""What a node that has more work than it takes answers. It counts as nothing done."""
+"""The errors that an overloaded node causes. Failed operations don't count toward throughput."""
 
 Slice = Callable[[float], float]
-"""Works for so many seconds; answers operations a second."""
+"""Runs for the given number of seconds and returns the operations per second."""
 AsyncSlice = Callable[[float], Awaitable[float]]
 
 
@@ -108,7 +108,7 @@ def blocking(endpoints: list[str], seconds: float) -> dict[str, float]:
     channels = [grpc.insecure_channel(endpoint, CHANNEL_OPTIONS) for endpoint in endpoints]
     stubs = itertools.cycle([KeyValueServiceStub(channel) for channel in channels])
     with kindred.Client(endpoints) as client:
-        # So that every read finds something.
+        # Preload the keys so that every read finds a value.
         with client.pipeline() as pipeline:
             filled = [pipeline.put(BUCKET, b"bench-%d" % number, VALUE) for number in range(KEYS)]
         for future in filled:

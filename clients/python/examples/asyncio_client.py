@@ -1,4 +1,4 @@
-"""The same operations on an event loop: reads side by side, a deadline, a batch, a pipeline.
+"""Uses the asyncio client for a batch, concurrent reads with a deadline, and a pipeline.
 
 python examples/asyncio_client.py [HOST:PORT ...]
 """

@@ -1,4 +1,4 @@
-"""Two people change one cart at the same time, and nothing that either of them added is lost."""
+"""Two people update the same cart concurrently, and neither update is lost."""
 
 import sys
 
@@ -7,7 +7,7 @@ from kindred import Client, Conflict, Found
 with Client(sys.argv[1:] or ["127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402"]) as client:
     seen = client.put("default", "cart", "milk").context
 
-    # Ann and Ben have both seen the milk, and neither has seen what the other writes.
+    # Ann and Ben both start from the cart with milk. Neither sees the other's write.
     client.put("default", "cart", "milk, eggs", context=seen)
     client.put("default", "cart", "milk, bread", context=seen)
 

@@ -1,6 +1,6 @@
-"""What needs one winner: a name that nobody else has, and work that one process does at a time.
+"""Uses conditional writes to claim a unique name, and a lock to run work in one process at a time.
 
-Needs a linearizable bucket: npm start -- --set 'buckets=[{name: locks, conflict_policy: linearizable}]'
+Requires a linearizable bucket: npm start -- --set 'buckets=[{name: locks, conflict_policy: linearizable}]'
 
 python examples/locks.py [HOST:PORT ...]
 """
@@ -14,27 +14,27 @@ BUCKET, NAME = "locks", "name/captain"
 
 def main(endpoints: list[str]) -> None:
     with Client(endpoints) as client:
-        # A unique name: of all who put it, one succeeds.
+        # Claim a unique name. Only one of the puts succeeds.
         for person in ("Ann", "Ben"):
             match client.put_if_absent(BUCKET, NAME, person, return_current=True):
                 case NotApplied(current=Found(value)):
-                    print(f"{person} is late:", value.data.decode())
+                    print(f"{person} lost to", value.data.decode())
                 case _:
                     print(person, "is captain")
 
-        # A change by revision: it fails if anybody has written since the read.
+        # This write fails if another client has written the key since the read.
         seen = client.get(BUCKET, NAME).revision
-        print("passed on:", bool(client.compare_and_set(BUCKET, NAME, "Ben", revision=seen)))
+        print("transferred:", bool(client.compare_and_set(BUCKET, NAME, "Ben", revision=seen)))
 
-        # A lock: it frees itself 10 s after its holder is gone. A leader holds one for as long as it leads.
+        # The lock expires 10 seconds after its holder dies. To elect a leader, hold a lock while leading.
         with client.lock(BUCKET, "reports") as lock:
             work(lock)
 
 
 def work(lock: Lock) -> None:
-    """Gives the token to whatever it writes to, which refuses one smaller than it has seen."""
+    """A real job would send the fencing token to the protected resource, which rejects stale tokens."""
     if not lock.lost.is_set():
-        print("working, with a token:", lock.token > 0)
+        print("has a fencing token:", lock.token > 0)
 
 
 if __name__ == "__main__":

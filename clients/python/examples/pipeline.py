@@ -1,4 +1,4 @@
-"""Writes a thousand keys over streams, and looks at each result; then reads them back.
+"""Writes 1,000 keys through a pipeline, checks each result, and reads the keys back.
 
 python examples/pipeline.py [HOST:PORT ...]
 """
@@ -20,7 +20,7 @@ def main(endpoints: list[str]) -> None:
                 write.result()
                 stored += 1
             except KindredError as error:
-                advice = "ask write_outcome" if error.outcome is Outcome.UNKNOWN else "write it again"
+                advice = "check write_outcome" if error.outcome is Outcome.UNKNOWN else "retry the write"
                 print(f"sensor/{number}: {error}: {advice}")
 
         with client.pipeline() as pipeline:

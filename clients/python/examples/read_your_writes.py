@@ -1,4 +1,4 @@
-"""A session reads its own writes at ONE, the fastest level, through whatever node.
+"""Uses a session to read its own writes from any node at ONE, the fastest consistency level.
 
 python examples/read_your_writes.py [HOST:PORT ...]
 """
@@ -22,7 +22,7 @@ def main(endpoints: list[str]) -> None:
                 case Found(value) if value.data == str(number).encode():
                     seen += 1
                 case other:
-                    print("not what was written:", other)
+                    print("unexpected result:", other)
         print(f"{seen} of 100 writes were read back at {ONE.name}")
 
 

@@ -1,4 +1,4 @@
-"""Many threads add to one set at once. A resolver unites what raced, so each addition survives.
+"""Adds to one set from several threads. A resolver merges the siblings, so no addition is lost.
 
 python examples/update_with_resolver.py [HOST:PORT ...]
 """
@@ -27,10 +27,10 @@ def main(endpoints: list[str]) -> None:
         with ThreadPoolExecutor() as threads:
             list(threads.map(invite, ["Ann", "Ben", "Cat", "Dan", "Eve"]))
 
-        # Two that resolved at the same moment may have left siblings, each with all the guests. KEEP reads
-        # the key as an update sees it, resolved, and writes nothing.
+        # Two simultaneous merges can leave siblings that each contain all the guests. KEEP returns the
+        # resolved value without writing anything.
         guests = client.update(BUCKET, KEY, lambda _: KEEP).value
-        print(", ".join(json.loads(guests.data)) if guests else "nobody")
+        print(", ".join(json.loads(guests.data)) if guests else "no guests")
 
 
 if __name__ == "__main__":

@@ -1,1 +1,1 @@
-"""The testee of the conformance suite: requests as JSON lines on stdin, answers on stdout."""
+"""The client under test in the conformance suite. It exchanges JSON lines over stdin and stdout."""

@@ -1,4 +1,4 @@
-"""Runs the testee: ``python -m testee`` for the blocking client, with ``--async`` for the asyncio one."""
+"""Runs the testee. Use ``python -m testee`` for the blocking client, and add ``--async`` for asyncio."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def refusal(code: str, message: str) -> Json:
 
 
 def cancelled(request: Json) -> Json:
-    """What asyncio says of a cancelled operation is CancelledError, and no more. This is what that means."""
+    """Builds the error for a canceled operation, because asyncio's CancelledError carries no outcome."""
     outcome = kindred.Outcome.UNKNOWN if request["op"] in WRITES else kindred.Outcome.NONE
     error = kindred.KindredError("cancelled", code=grpc.StatusCode.CANCELLED, outcome=outcome, attempts=1)
     return {"error": codec.error(error)}
@@ -44,23 +44,23 @@ async def answer_to(testee: Testee, request: Json, cancellable: Any) -> Json:
     except kindred.KindredError as error:
         return {"error": codec.error(error)}
     except UnknownOperationError as error:
-        return refusal("UNIMPLEMENTED", f"no such operation: {error}")
+        return refusal("UNIMPLEMENTED", f"unknown operation: {error}")
     except Exception as error:
         traceback.print_exc()
-        return refusal("UNIMPLEMENTED", f"malformed request, or a defect of the testee: {error!r}")
+        return refusal("UNIMPLEMENTED", f"malformed request or testee bug: {error!r}")
 
 
 # ---- Blocking: a thread for each request --------------------------------------------------
 
 
 def without_loop(coroutine: Coroutine[Any, Any, Json]) -> Json:
-    """Runs a coroutine that never waits for anything but the blocking client."""
+    """Runs a coroutine that calls only the blocking client and therefore never suspends."""
     try:
         coroutine.send(None)
     except StopIteration as done:
         answer: Json = done.value
         return answer
-    raise AssertionError("the blocking client has nothing to await")
+    raise AssertionError("a coroutine that uses the blocking client must not suspend")
 
 
 def serve_blocking() -> None:

@@ -1,4 +1,4 @@
-"""Adds 1 to an exact counter until told to end, because a message for each addition would cost too much."""
+"""Increments an exact counter until stopped. One suite request per addition would be too slow."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ class _Adder:
         self._over = False
 
     def _failed(self, error: kindred.KindredError) -> None:
-        # NONE: it counts, and its value could not be read.
+        # The outcome NONE means that the addition counts, but the new value couldn't be read.
         self.acknowledged += error.outcome is kindred.Outcome.NONE
         self.unknown += error.outcome is kindred.Outcome.UNKNOWN
 
 
 class ThreadAdder(_Adder):
-    """So many threads add with the blocking client."""
+    """Increments the counter from several threads with the blocking client."""
 
     def __init__(self, counter: kindred.Counter, in_progress: int) -> None:
         super().__init__()
@@ -32,7 +32,7 @@ class ThreadAdder(_Adder):
             thread.start()
 
     def end(self) -> None:
-        """Returns when nothing is in progress any more."""
+        """Stops adding and waits for the in-flight additions."""
         self._over = True
         for thread in self._threads:
             thread.join()
@@ -51,7 +51,7 @@ class ThreadAdder(_Adder):
 
 
 class TaskAdder(_Adder):
-    """So many tasks add with the asyncio client."""
+    """Increments the counter from several tasks with the asyncio client."""
 
     def __init__(self, counter: kindred.AsyncCounter, in_progress: int) -> None:
         super().__init__()
@@ -60,7 +60,7 @@ class TaskAdder(_Adder):
         self._tasks = [loop.create_task(self._add_in_turn()) for _ in range(in_progress)]
 
     async def end(self) -> None:
-        """Returns when nothing is in progress any more."""
+        """Stops adding and waits for the in-flight additions."""
         self._over = True
         await asyncio.gather(*self._tasks)
 

@@ -1,6 +1,7 @@
-"""Between the JSON of the conformance suite and the types of the client.
+"""Converts between the conformance suite's JSON and the client's types.
 
-Bytes are base64, 64-bit numbers decimal strings, enum values their names in the proto files without prefix.
+Bytes are base64 strings, 64-bit numbers are decimal strings, and enum values are their proto names without
+the prefix.
 """
 
 from __future__ import annotations
@@ -116,7 +117,7 @@ def _member(kind: type[E], name: str | None) -> E | None:
     return None if name is None else kind[name]
 
 
-# ---- Answers ------------------------------------------------------------------------------
+# ---- Responses ----------------------------------------------------------------------------
 
 
 def answer(result: object) -> Json:
@@ -152,7 +153,7 @@ def answer(result: object) -> Json:
             if stored is not None:
                 updated["value"] = _value(stored)
             return updated
-    raise TypeError(f"no answer is a {type(result).__name__}")
+    raise TypeError(f"unexpected result type {type(result).__name__}")
 
 
 def _revision(revision: int | None) -> Json:
@@ -160,12 +161,12 @@ def _revision(revision: int | None) -> Json:
 
 
 def merged(found: int | kindred.Value) -> Json | str:
-    """What a counter, an extremum or a register holds."""
+    """Encodes the value of a counter, an extremum or a register."""
     return _value(found) if isinstance(found, kindred.Value) else str(found)
 
 
 def item(result: object) -> Json:
-    """The result of one operation among several."""
+    """Encodes the result of one operation in a batch or a pipeline."""
     if isinstance(result, kindred.KindredError):
         return {"error": error(result)}
     return {"ok": answer(result)}

@@ -1,4 +1,4 @@
-"""Scans and watches that the suite has begun, and takes from as it likes."""
+"""Open scans and watches, which the suite consumes incrementally."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from testee.codec import Json
 
 
 class Iteration:
-    """One scan or watch, and all that it has given."""
+    """A scan or watch and the items that it has yielded."""
 
     def __init__(self, source: Any) -> None:
         self._source = source
@@ -20,7 +20,7 @@ class Iteration:
         self._given: list[Json] = []
 
     async def take(self, request: Json) -> Json:
-        """Waits for so many more items; without a number, for the end. Answers all that were given so far."""
+        """Waits for the given number of additional items, or for the end. Returns all items so far."""
         done = False
         for _ in range(request.get("count", sys.maxsize)):
             try:

@@ -1,4 +1,4 @@
-"""Writes under a condition, and locks."""
+"""Conditional writes and locks."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What each request of the conformance suite asks of the client.
+"""Maps the conformance suite's requests to client calls.
 
-Written once for the blocking and the asyncio client: whatever may be awaitable goes through `settled`. With
-the blocking client nothing ever is, so that these coroutines run through without an event loop.
+Both clients share this code, so every result that may be awaitable goes through `awaited`. The blocking
+client never returns an awaitable, so with it these coroutines complete without an event loop.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ WRITES = frozenset(
 
 
 class UnknownOperationError(Exception):
-    """The suite asked for something that this testee does not know."""
+    """The suite requested an operation that this testee doesn't support."""
 
 
 async def settled(result: Any) -> Any:
@@ -46,7 +46,7 @@ async def listed(results: Iterator[T] | AsyncIterator[T]) -> list[T]:
 
 
 def own_tls() -> kindred.Tls:
-    """For nodes that ask for TLS: the variables name the files of the client."""
+    """Loads the client's TLS files from the paths in the environment variables."""
     ca, certificate, key = (
         Path(os.environ[name]).read_bytes() for name in ("KINDRED_CA", "KINDRED_CERT", "KINDRED_KEY")
     )
@@ -100,7 +100,7 @@ class Testee:
         }
 
     async def carry_out(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
-        """The `ok` of the answer. `cancellable` makes of a client or session one that can be cancelled."""
+        """Returns the response's `ok` field. `cancellable` makes a client or session cancelable."""
         operation = self._operations.get(request["op"])
         if operation is None:
             raise UnknownOperationError(request["op"])
@@ -196,7 +196,7 @@ class Testee:
         return await merge(make(*codec.key(request), **codec.data_type_options(request)), request)
 
     def _exact_counter(self, request: Json) -> Any:
-        """The same one each time, because the counter in the store knows it."""
+        """Returns a cached counter, because the stored counter tracks each object as a separate writer."""
         name = (request["client"], *map(str, codec.key(request)))
         if name not in self._exact_counters:
             client = self._clients[request["client"]]
@@ -233,7 +233,7 @@ class Testee:
         return {"held": self._locks[request["lock"]].held}
 
     async def _lost(self, request: Json, _: object) -> Json:
-        """Answers when the holder is told that the lock is lost."""
+        """Returns when the holder is notified that the lock is lost."""
         await settled(self._locks[request["lock"]].lost.wait())
         return {}
 
@@ -282,14 +282,14 @@ class Testee:
         return await self._iterations[request.get("scan") or request["watch"]].leave()
 
     def _keyed(self, request: Json) -> Any:
-        """What get, put, delete and update are asked of: a session or a client."""
+        """Returns the session or client that a get, put, delete or update should use."""
         return (
             self._sessions[request["session"]] if "session" in request else self._clients[request["client"]]
         )
 
 
 async def merge(value: Any, request: Json) -> Json:
-    """Changes a value that merges by itself, or reads it."""
+    """Changes or reads a CRDT."""
     match request:
         case {"type": "counter", "number": number}:
             return {"value": str(await settled(value.add(int(number))))}

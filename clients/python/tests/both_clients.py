@@ -1,4 +1,4 @@
-"""Helpers of tests that run with the blocking and with the asyncio client."""
+"""Helpers for tests that run against both the blocking and the asyncio client."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def listed(results: Any) -> list[Any]:
 
 
 def begun(function: Callable[..., Any], *arguments: Any) -> asyncio.Task[Any]:
-    """Calls a method, in a thread if it blocks."""
+    """Calls a method, using a thread if the method blocks."""
     if inspect.iscoroutinefunction(function):
         return asyncio.create_task(function(*arguments))
     return asyncio.create_task(asyncio.to_thread(function, *arguments))

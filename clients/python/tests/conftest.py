@@ -1,4 +1,4 @@
-"""A scripted node and clients of it, and a real cluster of three nodes for the tests that want one."""
+"""Fixtures for a scripted node, its clients, and a real three-node cluster."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ async def make_client(request: pytest.FixtureRequest) -> AsyncIterator[MakeClien
 
 @pytest.fixture(scope="session")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
-    """The endpoints of a cluster: those of KINDRED_ENDPOINTS, or of one that is started for these tests."""
+    """Yields the endpoints in KINDRED_ENDPOINTS, or starts a cluster and yields its endpoints."""
     given = os.environ.get("KINDRED_ENDPOINTS")
     if given:
         yield given.split(",")
         return
     node = ROOT / "node_modules" / ".bin" / "node"
     if not node.exists():
-        pytest.fail(f"{node} is not there: run npm ci in {ROOT}, or set KINDRED_ENDPOINTS")
+        pytest.fail(f"{node} does not exist: run npm ci in {ROOT}, or set KINDRED_ENDPOINTS")
     port = _free_ports()
     log = tmp_path_factory.mktemp("cluster") / "log"
     with log.open("w") as output:
@@ -77,12 +77,12 @@ def _wait_until_ready(process: subprocess.Popen[bytes], port: int, log: Path) ->
     deadline = time.monotonic() + READY_WITHIN_S
     while not all(_answers(port + number) for number in range(3)):
         if process.poll() is not None or time.monotonic() > deadline:
-            pytest.fail(f"the cluster does not start:\n{log.read_text()[-5_000:]}")
+            pytest.fail(f"the cluster did not start:\n{log.read_text()[-5_000:]}")
         time.sleep(0.1)
 
 
 def _answers(port: int) -> bool:
-    """Whether the node that serves clients at this port says that it is ready."""
+    """Returns True if the node with this client port reports that it is ready."""
     try:
         with socket.create_connection(("127.0.0.1", port + 200), timeout=1) as connection:
             connection.sendall(b"GET /readyz HTTP/1.0\r\n\r\n")
@@ -92,7 +92,7 @@ def _answers(port: int) -> bool:
 
 
 def _free_ports() -> int:
-    """Where three nodes find room: clients from here on, peers 100 above, HTTP 200 above."""
+    """Returns a free base port for three nodes. Peer ports are 100 higher, and HTTP ports are 200 higher."""
     for base in range(22_300, 22_990, 10):
         sockets = [socket.socket() for _ in range(9)]
         try:
@@ -104,4 +104,4 @@ def _free_ports() -> int:
         finally:
             for each in sockets:
                 each.close()
-    pytest.fail("no free ports from 22300 on")
+    pytest.fail("no free ports at or above 22300")

@@ -1,4 +1,4 @@
-"""Carries out steps in tests: no network, a clock that only pauses move, and no chance."""
+"""Executes steps deterministically, with no network, a simulated clock and fixed jitter."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from kindred.errors import ErrorDetail
 
 
 class World:
-    """Answers calls, by `answer` or from a list, and remembers all that was asked of it."""
+    """Responds to calls with a function or from a list, and records all calls and pauses."""
 
     def __init__(
         self,
@@ -83,7 +83,7 @@ def refused(
     safe_to_retry: bool = True,
     retry_after: Any = None,
 ) -> Failure:
-    """A failure that a node answered."""
+    """Returns a failure that a node reported."""
     detail = ErrorDetail(
         reason=reason,
         outcome=outcome,
@@ -101,5 +101,5 @@ def refused(
 
 
 def broken(code: grpc.StatusCode = grpc.StatusCode.UNAVAILABLE, message: str = "Socket closed") -> Failure:
-    """A failure that nobody answered."""
+    """Returns a failure without a response from a node."""
     return Failure(code, message)

@@ -1,4 +1,4 @@
-"""A node that answers as it is told, over a real connection."""
+"""A gRPC server that returns scripted responses over a real connection."""
 
 from __future__ import annotations
 
@@ -30,36 +30,36 @@ def fail(
     reason: types_pb2.ErrorReason.ValueType,
     outcome: types_pb2.WriteOutcome.ValueType = types_pb2.WRITE_OUTCOME_NOT_APPLIED,
 ) -> Behaviour:
-    """Fails one call as a node does, with a detail."""
+    """Fails one call with an error detail, as a real node does."""
 
     def behave(context: grpc.ServicerContext) -> None:
         detail = any_pb2.Any()
         detail.Pack(types_pb2.ErrorDetail(reason=reason, write_outcome=outcome, safe_to_retry=True))
-        status = Status(code=code.value[0], message="as told", details=[detail])
+        status = Status(code=code.value[0], message="scripted failure", details=[detail])
         context.set_trailing_metadata((("grpc-status-details-bin", status.SerializeToString()),))
-        context.abort(code, "as told")
+        context.abort(code, "scripted failure")
 
     return behave
 
 
 class ScriptedNode(kv_pb2_grpc.KeyValueServiceServicer, watch_pb2_grpc.WatchServiceServicer):
-    """Carries out `script`, one behaviour a call, and after that succeeds."""
+    """Runs one behavior from `script` per call. Calls succeed after the script is exhausted."""
 
     def __init__(self, port: int = 0) -> None:
         self.script: list[Behaviour] = []
         self.streams: list[list[Any]] = []
-        """What each scan or watch is told in turn: messages, and behaviours."""
+        """The messages and behaviors for each successive scan or watch."""
         self.received: list[tuple[str, Message]] = []
         self.metadata: list[dict[str, str | bytes]] = []
         self.streams_cut = 0
         self.held: types_pb2.Version | None = None
-        """What reads find. Update changes it."""
+        """The value that reads return and Update changes."""
         self.tells_value = True
-        """Whether Update answers with the value."""
+        """True if Update includes the value in its response."""
         self.token: str | None = None
-        """The only one that pipelines accept."""
+        """If set, the only access token that pipelines accept."""
         self.arrived = threading.Event()
-        """Set when a call or a message of a pipeline has come."""
+        """Set when a call or a pipeline message arrives."""
         self._server = grpc.server(ThreadPoolExecutor(16), options=[("grpc.so_reuseport", 0)])
         kv_pb2_grpc.add_KeyValueServiceServicer_to_server(self, self._server)
         watch_pb2_grpc.add_WatchServiceServicer_to_server(self, self._server)
@@ -184,7 +184,7 @@ class ScriptedNode(kv_pb2_grpc.KeyValueServiceServicer, watch_pb2_grpc.WatchServ
 
 
 def hold(release: threading.Event) -> Behaviour:
-    """Answers one call only when told to."""
+    """Delays the response to one call until `release` is set."""
     return lambda context: _wait(release)
 
 
@@ -193,7 +193,7 @@ def _wait(release: threading.Event) -> None:
 
 
 def _make(change: kv_pb2.Change, value: types_pb2.MergedValue) -> None:
-    """Makes a change as a node does when nobody races."""
+    """Applies a change as a node does when there are no concurrent writes."""
     for name in change.path:
         value = value.fields[name]
     match change.WhichOneof("change"):

@@ -1,4 +1,4 @@
-"""Batches: every item gets its result, whatever becomes of the call that carried it."""
+"""Tests that every batch item gets a result, even if its call fails."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def answered(batch: Batch[GetResult], *responses: kv_pb2.BatchGetResponse) -> li
     return [item for item in items if item is not None]
 
 
-def test_items_are_told_apart_by_their_place() -> None:
+def test_matches_results_to_items_by_index() -> None:
     world = World()
     batch = batch_get(world.operations, KEYS, None)
     request, timeout = batch.request()
@@ -56,7 +56,7 @@ def test_items_are_told_apart_by_their_place() -> None:
     assert not batch.pending
 
 
-def test_what_failed_for_now_is_sent_again_alone_and_elsewhere() -> None:
+def test_retries_only_transiently_failed_items_on_another_endpoint() -> None:
     world = World()
     batch = batch_get(world.operations, KEYS, None)
     batch.request()
@@ -73,7 +73,7 @@ def test_what_failed_for_now_is_sent_again_alone_and_elsewhere() -> None:
     assert not batch.pending
 
 
-def test_what_had_no_answer_when_the_stream_broke_is_sent_again() -> None:
+def test_retries_pending_items_when_the_stream_breaks() -> None:
     world = World()
     batch = batch_get(world.operations, KEYS, None)
     batch.request()
@@ -83,7 +83,7 @@ def test_what_had_no_answer_when_the_stream_broke_is_sent_again() -> None:
     assert [key.key for key in request.keys] == [b"ann", b"cat"]
 
 
-def test_a_stream_that_just_ends_has_not_answered() -> None:
+def test_retries_pending_items_when_the_stream_ends_early() -> None:
     world = World()
     batch = batch_get(world.operations, KEYS, None)
     batch.request()
@@ -91,7 +91,7 @@ def test_a_stream_that_just_ends_has_not_answered() -> None:
     assert len(batch.request()[0].keys) == 3
 
 
-def test_errors_of_items_are_values() -> None:
+def test_returns_item_errors_as_values() -> None:
     world = World(attempts=1)
     batch = batch_get(world.operations, KEYS, None)
     batch.request()
@@ -105,7 +105,7 @@ def test_errors_of_items_are_values() -> None:
     assert not batch.pending
 
 
-def test_a_batch_that_is_refused_as_a_whole_raises() -> None:
+def test_raises_when_the_whole_batch_is_rejected() -> None:
     world = World()
     batch = batch_get(world.operations, KEYS, None)
     batch.request()
@@ -114,7 +114,7 @@ def test_a_batch_that_is_refused_as_a_whole_raises() -> None:
     assert raised.value.reason is Reason.TOO_LARGE
 
 
-def test_an_empty_batch_is_for_the_server_to_refuse() -> None:
+def test_sends_an_empty_batch_for_the_server_to_reject() -> None:
     batch = batch_get(World().operations, [], None)
     assert batch.pending
     batch.request()
@@ -122,7 +122,7 @@ def test_an_empty_batch_is_for_the_server_to_refuse() -> None:
         batch.ended(refused(Reason.INVALID_REQUEST, code=grpc.StatusCode.INVALID_ARGUMENT))
 
 
-def test_each_write_has_a_request_id_of_its_own() -> None:
+def test_each_write_has_its_own_request_id() -> None:
     world = World()
     own = WriteOptions(request_id=b"0123456789abcdef")
     mutations: list[Mutation] = [
@@ -138,7 +138,7 @@ def test_each_write_has_a_request_id_of_its_own() -> None:
     assert last.put.options.request_id == b"0123456789abcdef"
 
 
-def test_the_same_batch_with_the_same_id_has_the_same_items() -> None:
+def test_the_same_batch_id_produces_the_same_items() -> None:
     world = World()
     write = WriteOptions(request_id=b"0123456789abcdef")
     mutations = [Put("carts", "ann", b"milk"), Put("carts", "ben", b"tea")]
@@ -148,7 +148,7 @@ def test_the_same_batch_with_the_same_id_has_the_same_items() -> None:
     assert first.mutations[0].put.options.request_id != first.mutations[1].put.options.request_id
 
 
-def test_items_have_the_request_ids_that_the_server_would_give_them() -> None:
+def test_derives_item_request_ids_like_the_server() -> None:
     write = WriteOptions(request_id=b"0123456789ab\x00\x00\x01\x01")
     mutations = [Put("carts", "ann", b"milk")] * 259
     request, _ = batch_write(World().operations, mutations, write).request()
@@ -158,7 +158,7 @@ def test_items_have_the_request_ids_that_the_server_would_give_them() -> None:
     assert request_ids[258] == b"0123456789ab\x00\x00\x00\x03"
 
 
-def test_the_clock_starts_with_the_first_call_and_stops_while_results_are_used() -> None:
+def test_timeout_starts_at_the_first_call_and_excludes_result_processing() -> None:
     world = World(timeout=5)
     batch = batch_get(world.operations, KEYS, None)
     world.now += 60
@@ -174,7 +174,7 @@ def test_the_clock_starts_with_the_first_call_and_stops_while_results_are_used()
     assert answered(batch, kv_pb2.BatchGetResponse(index=0, status=draining())) == []
 
 
-def test_a_client_closed_between_two_calls_does_not_deny_the_first() -> None:
+def test_closing_between_calls_keeps_the_outcome_of_the_first() -> None:
     world = World()
     batch = batch_write(world.operations, [Put("carts", "ann", b"a"), Put("carts", "ben", b"b")], None)
     batch.request()
@@ -185,7 +185,7 @@ def test_a_client_closed_between_two_calls_does_not_deny_the_first() -> None:
     assert raised.value.outcome is Outcome.UNKNOWN
 
 
-def test_a_write_that_broke_stays_unknown() -> None:
+def test_an_interrupted_write_stays_unknown() -> None:
     world = World(attempts=2)
     batch = batch_write(world.operations, [Put("carts", "ann", b"a"), Put("carts", "ben", b"b")], None)
     batch.request()

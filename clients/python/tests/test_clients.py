@@ -1,4 +1,4 @@
-"""Both clients over real connections: the same tests for the blocking one and for asyncio."""
+"""Runs the same tests against the blocking and asyncio clients over real connections."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from kindred.v1 import kv_pb2, types_pb2
 DRAINING = fail(grpc.StatusCode.UNAVAILABLE, types_pb2.ERROR_REASON_NODE_DRAINING)
 
 
-async def test_a_read_and_a_write(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_reads_and_writes(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node)
     match await settled(client.get("carts", "ann")):
         case Absent(context):
@@ -48,7 +48,7 @@ async def test_a_read_and_a_write(node: ScriptedNode, make_client: MakeClient) -
     assert (request.value.data, request.context) == (b"milk", b"seen")
 
 
-async def test_a_token_goes_with_every_call(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_sends_the_token_with_every_call(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node, token="secret")
     await settled(client.get("carts", "ann"))
     await listed(client.batch_get([("carts", "ann")]))
@@ -58,7 +58,7 @@ async def test_a_token_goes_with_every_call(node: ScriptedNode, make_client: Mak
     assert [metadata["authorization"] for metadata in node.metadata] == ["Bearer secret"] * 3
 
 
-async def test_a_token_may_be_renewed(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_uses_a_renewed_token(node: ScriptedNode, make_client: MakeClient) -> None:
     token = node.token = "first"
     client = make_client(node, token=lambda: token)
     pipeline = client.pipeline()
@@ -76,14 +76,14 @@ async def test_a_token_may_be_renewed(node: ScriptedNode, make_client: MakeClien
     await settled(pipeline.close())
 
 
-async def test_a_pipeline_outlives_a_token_function_that_fails(
+async def test_pipeline_survives_a_failing_token_function(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
     broken = True
 
     def token() -> str:
         if broken:
-            raise OSError("no answer from the identity provider")
+            raise OSError("no response from the identity provider")
         return "first"
 
     pipeline = make_client(node, token=token, direct_routing=True).pipeline()
@@ -99,7 +99,7 @@ async def test_a_pipeline_outlives_a_token_function_that_fails(
     await settled(pipeline.close())
 
 
-async def test_a_refused_operation_outlives_a_token_function_that_fails(
+async def test_rejected_operation_survives_a_failing_token_function(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
     node.token = "second"
@@ -116,9 +116,7 @@ async def test_a_refused_operation_outlives_a_token_function_that_fails(
     await settled(pipeline.close())
 
 
-async def test_a_failure_is_tried_again_and_its_detail_understood(
-    node: ScriptedNode, make_client: MakeClient
-) -> None:
+async def test_retries_a_failure_and_parses_its_detail(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node, attempts=2)
     node.script = [DRAINING]
     await settled(client.put("carts", "ann", b"milk"))
@@ -131,7 +129,7 @@ async def test_a_failure_is_tried_again_and_its_detail_understood(
     assert isinstance(error.__cause__, grpc.RpcError)
 
 
-async def test_a_node_that_is_gone_is_passed_over_and_found_again(make_client: MakeClient) -> None:
+async def test_skips_a_stopped_node_and_reconnects_later(make_client: MakeClient) -> None:
     with ExitStack() as stack:
         stays = stack.enter_context(ScriptedNode())
         goes = ScriptedNode()
@@ -151,7 +149,7 @@ async def test_a_node_that_is_gone_is_passed_over_and_found_again(make_client: M
         await asyncio.wait_for(until_it_is_asked(), 20)
 
 
-async def test_where_nobody_listens_a_write_is_certainly_not_applied(make_client: MakeClient) -> None:
+async def test_write_is_not_applied_if_the_connection_is_refused(make_client: MakeClient) -> None:
     node = ScriptedNode()
     node.stop()
     client = make_client(node, attempts=2)
@@ -161,9 +159,7 @@ async def test_where_nobody_listens_a_write_is_certainly_not_applied(make_client
     assert raised.value.detail is None
 
 
-async def test_the_timeout_holds_and_leaves_a_write_unknown(
-    node: ScriptedNode, make_client: MakeClient
-) -> None:
+async def test_timeout_leaves_the_write_outcome_unknown(node: ScriptedNode, make_client: MakeClient) -> None:
     release = threading.Event()
     node.script = [hold(release)]
     with pytest.raises(KindredError) as raised:
@@ -173,7 +169,7 @@ async def test_the_timeout_holds_and_leaves_a_write_unknown(
     assert raised.value.outcome is Outcome.UNKNOWN
 
 
-async def test_batches_come_as_a_stream(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_streams_batch_results(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node)
     node.script = [DRAINING]
     items = await listed(client.batch_get([("carts", "ann"), ("carts", "ben")]))
@@ -181,7 +177,9 @@ async def test_batches_come_as_a_stream(node: ScriptedNode, make_client: MakeCli
     assert all(isinstance(item.result, Absent) for item in items)
 
 
-async def test_a_pipeline_answers_each_operation(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_pipeline_returns_a_result_for_each_operation(
+    node: ScriptedNode, make_client: MakeClient
+) -> None:
     pipeline = make_client(node).pipeline(in_flight=8)
     futures = [await settled(pipeline.get("carts", f"key-{number}")) for number in range(50)]
     futures += [await settled(pipeline.put("carts", f"key-{number}", b"x")) for number in range(50)]
@@ -192,7 +190,7 @@ async def test_a_pipeline_answers_each_operation(node: ScriptedNode, make_client
         await settled(pipeline.get("carts", "ann"))
 
 
-async def test_a_pipeline_survives_its_stream(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_pipeline_survives_a_stream_failure(node: ScriptedNode, make_client: MakeClient) -> None:
     def cut(context: grpc.ServicerContext) -> None:
         context.abort(grpc.StatusCode.UNAVAILABLE, "cut")
 
@@ -211,7 +209,9 @@ async def test_a_pipeline_survives_its_stream(node: ScriptedNode, make_client: M
     assert all(len(request_ids) == 1 for request_ids in sent.values())
 
 
-async def test_a_pipeline_gives_up_what_nobody_answers(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_pipeline_times_out_operations_without_a_response(
+    node: ScriptedNode, make_client: MakeClient
+) -> None:
     release = threading.Event()
     node.script = [hold(release)]
     pipeline = make_client(node, timeout=1.5).pipeline()
@@ -243,7 +243,7 @@ async def test_closing_a_pipeline_does_not_wait_for_a_node_that_hangs(
     release.set()
 
 
-async def test_a_closed_client_says_so(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_closed_client_rejects_operations(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node)
     await settled(client.get("carts", "ann"))
     await settled(client.close())
@@ -251,14 +251,14 @@ async def test_a_closed_client_says_so(node: ScriptedNode, make_client: MakeClie
         await settled(client.get("carts", "ann"))
 
 
-async def test_and_does_so_for_batches(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_closed_client_rejects_batches(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node)
     await settled(client.close())
     with pytest.raises(ClientClosedError):
         await listed(client.batch_get([("carts", "ann")]))
 
 
-async def test_closing_cancels_what_is_under_way_and_leaves_a_write_unknown(
+async def test_closing_cancels_in_flight_writes_with_an_unknown_outcome(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
     release = threading.Event()
@@ -295,7 +295,7 @@ async def test_closing_cancels_batches_too(node: ScriptedNode, make_client: Make
     assert raised.value.outcome is Outcome.UNKNOWN
 
 
-async def test_whoever_uses_results_of_a_batch_may_take_longer_than_its_timeout(
+async def test_processing_batch_results_can_outlast_the_timeout(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
     batch = make_client(node, timeout=5.0).batch_get([("carts", f"key-{number}") for number in range(1_000)])
@@ -304,14 +304,14 @@ async def test_whoever_uses_results_of_a_batch_may_take_longer_than_its_timeout(
     else:
         first = next(batch)
     assert isinstance(first.result, Absent)
-    # What was read before the deadline is there after it, though nobody has asked for it.
+    # Results that arrived before the deadline remain available after it.
     node.stop()
     rest = await listed(batch)
     assert len(rest) == 999
     assert all(isinstance(item.result, Absent) for item in rest)
 
 
-async def test_an_endpoint_that_breaks_just_as_it_is_found_is_watched_again(node: ScriptedNode) -> None:
+async def test_monitors_an_endpoint_that_fails_right_after_recovering(node: ScriptedNode) -> None:
     async with AsyncClient(node.address) as client:
         endpoints = client._operations.endpoints
         found_twice = asyncio.Event()
@@ -333,7 +333,7 @@ async def test_an_endpoint_that_breaks_just_as_it_is_found_is_watched_again(node
         assert endpoints.is_ready(0)
 
 
-async def test_options_that_make_no_sense_are_refused(make_client: MakeClient) -> None:
+async def test_rejects_invalid_options(make_client: MakeClient) -> None:
     for options in ({"timeout": 0}, {"attempts": 0}, {"update_attempts": 0}):
         with pytest.raises(InvalidRequestError):
             make_client("127.0.0.1:1", **options)
@@ -345,7 +345,7 @@ async def test_options_that_make_no_sense_are_refused(make_client: MakeClient) -
         make_client("127.0.0.1:1").pipeline(in_flight=0)
 
 
-def test_one_thread_cancels_what_another_waits_for(node: ScriptedNode) -> None:
+def test_one_thread_can_cancel_the_call_of_another(node: ScriptedNode) -> None:
     release = threading.Event()
     node.script = [hold(release)]
     cancellation = Cancellation()
@@ -364,7 +364,7 @@ def test_one_thread_cancels_what_another_waits_for(node: ScriptedNode) -> None:
         client.put("carts", "ann", b"milk")
 
 
-async def test_a_cancelled_task_cancels_its_call(node: ScriptedNode) -> None:
+async def test_canceling_a_task_cancels_its_call(node: ScriptedNode) -> None:
     release = threading.Event()
     node.script = [hold(release)]
     async with AsyncClient(node.address) as client:
@@ -377,7 +377,7 @@ async def test_a_cancelled_task_cancels_its_call(node: ScriptedNode) -> None:
         await client.put("carts", "ann", b"milk")
 
 
-def test_operations_of_a_session_on_one_key_take_turns(node: ScriptedNode) -> None:
+def test_session_serializes_operations_on_one_key(node: ScriptedNode) -> None:
     release = threading.Event()
     node.script = [hold(release)]
     with Client(node.address) as client, ThreadPoolExecutor() as threads:
@@ -395,7 +395,7 @@ def test_operations_of_a_session_on_one_key_take_turns(node: ScriptedNode) -> No
     assert read.options.min_context == b"written"
 
 
-def test_an_operation_of_a_session_can_be_cancelled_before_its_turn(node: ScriptedNode) -> None:
+def test_queued_session_operation_can_be_canceled(node: ScriptedNode) -> None:
     release = threading.Event()
     node.script = [hold(release)]
     cancellation = Cancellation()
@@ -419,7 +419,7 @@ def test_an_operation_of_a_session_can_be_cancelled_before_its_turn(node: Script
     assert [method for method, _ in node.received] == ["Put", "Get", "Get"]
 
 
-def test_an_operation_of_a_session_waits_for_its_turn_no_longer_than_its_timeout(node: ScriptedNode) -> None:
+def test_queued_session_operation_times_out(node: ScriptedNode) -> None:
     begun, release = threading.Event(), threading.Event()
 
     def change(current: object) -> bytes:
@@ -442,7 +442,7 @@ def test_an_operation_of_a_session_waits_for_its_turn_no_longer_than_its_timeout
         release.set()
 
 
-async def test_and_so_do_those_of_a_session_of_asyncio(node: ScriptedNode) -> None:
+async def test_async_session_serializes_operations_on_one_key(node: ScriptedNode) -> None:
     release = threading.Event()
     node.script = [hold(release)]
     async with AsyncClient(node.address) as client:
@@ -459,7 +459,7 @@ async def test_and_so_do_those_of_a_session_of_asyncio(node: ScriptedNode) -> No
     assert read.options.min_context == b"written"
 
 
-def test_threads_may_share_a_client(node: ScriptedNode) -> None:
+def test_threads_can_share_a_client(node: ScriptedNode) -> None:
     with Client(node.address) as client, ThreadPoolExecutor(16) as threads, client.pipeline() as pipeline:
         unary = [threads.submit(client.get, "carts", f"key-{number}") for number in range(64)]
         piped = [threads.submit(pipeline.get, "carts", f"key-{number}") for number in range(64)]
@@ -467,7 +467,7 @@ def test_threads_may_share_a_client(node: ScriptedNode) -> None:
         assert all(isinstance(future.result(10).result(10), Absent) for future in piped)
 
 
-async def test_update_takes_a_coroutine_function(node: ScriptedNode) -> None:
+async def test_update_accepts_a_coroutine_function(node: ScriptedNode) -> None:
     async def change(current: object) -> bytes:
         await asyncio.sleep(0)
         return b"milk"

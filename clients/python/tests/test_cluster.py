@@ -1,4 +1,4 @@
-"""The examples and the Python of the README, as they stand, against a real cluster."""
+"""Runs the examples and the README's Python code against a real cluster."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ BLOCKS = re.findall(r"^```python\n(.*?)^```", README, re.MULTILINE | re.DOTALL)
 PRINTED = {
     "cart": ["conflict: milk, bread | milk, eggs", "resolved: bread, eggs, milk"],
     "update_with_resolver": ["Ann, Ben, Cat, Dan, Eve"],
-    "locks": ["Ann is captain", "Ben is late: Ann", "passed on: True", "working, with a token: True"],
+    "locks": ["Ann is captain", "Ben lost to Ann", "transferred: True", "has a fencing token: True"],
     "read_your_writes": ["100 of 100 writes were read back at ONE"],
     "pipeline": ["1000 stored, 1000 found"],
     "asyncio_client": ["read: a b c d e", "piped: a b c d e"],
@@ -32,16 +32,16 @@ def run(code: str | Path, *arguments: str) -> list[str]:
     return done.stdout.splitlines()
 
 
-def test_every_example_has_its_test() -> None:
+def test_every_example_has_a_test() -> None:
     assert {path.stem for path in (HERE / "examples").glob("*.py")} == set(PRINTED)
 
 
 @pytest.mark.parametrize("name", PRINTED)
-def test_an_example_prints_what_it_should(name: str, cluster: list[str]) -> None:
+def test_example_prints_the_expected_output(name: str, cluster: list[str]) -> None:
     assert run(HERE / "examples" / f"{name}.py", *cluster) == PRINTED[name]
 
 
-def test_the_five_minutes_of_the_readme_are_the_example() -> None:
+def test_readme_quickstart_matches_the_cart_example() -> None:
     assert BLOCKS[0] == (HERE / "examples" / "cart.py").read_text()
     (printed,) = re.findall(r"^```text\n(.*?)^```", README, re.MULTILINE | re.DOTALL)
     assert printed.splitlines() == PRINTED["cart"]
@@ -53,8 +53,8 @@ def on(cluster: list[str], code: str) -> str:
     return code
 
 
-def test_the_rest_of_the_readme(cluster: list[str]) -> None:
-    """One page, read from top to bottom: what comes later uses what came before."""
+def test_remaining_readme_code_runs(cluster: list[str]) -> None:
+    """The blocks run as one program, because later blocks depend on earlier ones."""
     printed = run(on(cluster, "\n".join(BLOCKS[1:])))
     assert printed[0].startswith("text/html ")
     assert "1000" in printed
@@ -66,8 +66,8 @@ def client(cluster: list[str]) -> Iterator[Client]:
         yield client
 
 
-def test_direct_routing_asks_a_replica(client: Client) -> None:
-    """At N = 3 of three nodes each is one; what counts is that it is the first that coordinates."""
+def test_direct_routing_sends_requests_to_a_replica(client: Client) -> None:
+    """With N = 3, all three nodes are replicas, so this checks that the first replica coordinates."""
     one = ReadOptions(consistency=Consistency.ONE)
     client.put("default", "routed", b"x")
     homes = client.homes("default", "routed")

@@ -1,4 +1,4 @@
-"""Values that merge by themselves, with both clients over real connections."""
+"""Tests CRDTs with both clients over real connections."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ async def until(holds: Callable[[], bool]) -> None:
     await asyncio.to_thread(wait_until, holds)
 
 
-async def test_each_change_has_a_request_id_and_a_retry_says_so(
+async def test_each_change_has_a_request_id_and_retries_are_flagged(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
     write = WriteOptions(Consistency.ONE, request_id=b"0123456789abcdef")
@@ -68,7 +68,7 @@ async def test_each_change_has_a_request_id_and_a_retry_says_so(
     assert first.ttl.seconds == 60
 
 
-async def test_what_is_added_during_a_call_goes_into_the_next(
+async def test_additions_during_a_call_are_combined_into_the_next(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
     release = threading.Event()
@@ -80,7 +80,7 @@ async def test_what_is_added_during_a_call_goes_into_the_next(
     await until(lambda: visits._last.amount == 2**63 - 2)
     third = begun(visits.add, 1)
     await until(lambda: visits._last.amount == 2**63 - 1)
-    # One call cannot hold more than that.
+    # Adding more to the same call would overflow.
     fourth = begun(visits.add, 2)
     await until(lambda: visits._last.amount == 2)
     release.set()
@@ -93,7 +93,7 @@ async def test_what_is_added_during_a_call_goes_into_the_next(
     assert amounts(node) == [-10, 2**63 - 1, 2]
 
 
-async def test_a_failure_is_told_to_all_who_wait_for_the_call(
+async def test_all_waiters_receive_the_failure_of_a_shared_call(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
     release = threading.Event()
@@ -113,7 +113,7 @@ async def test_a_failure_is_told_to_all_who_wait_for_the_call(
     assert await settled(visits.add(5)) == 6
 
 
-async def test_a_task_that_gives_up_does_not_take_back_what_it_added(node: ScriptedNode) -> None:
+async def test_canceling_a_task_does_not_undo_its_addition(node: ScriptedNode) -> None:
     release = threading.Event()
     node.script = [hold(release)]
     async with AsyncClient(node.address) as client:
@@ -131,7 +131,7 @@ async def test_a_task_that_gives_up_does_not_take_back_what_it_added(node: Scrip
         assert second.cancelled()
 
 
-async def test_an_exact_counter_takes_back_what_a_task_gave_up(node: ScriptedNode) -> None:
+async def test_exact_counter_undoes_the_addition_of_a_canceled_task(node: ScriptedNode) -> None:
     release = threading.Event()
     async with AsyncClient(node.address) as client:
         visits = client.counter("shop", "visits", exact=True)
@@ -150,7 +150,7 @@ async def test_an_exact_counter_takes_back_what_a_task_gave_up(node: ScriptedNod
     assert [request.changes[0].running_total.total for request in updates(node)] == [0, 1, 111, 10_101]
 
 
-def test_an_interrupt_leaves_the_call_to_another_thread(node: ScriptedNode) -> None:
+def test_another_thread_makes_the_call_after_an_interrupt(node: ScriptedNode) -> None:
     release = threading.Event()
     interrupts = iter([KeyboardInterrupt])
 
@@ -174,14 +174,14 @@ def test_an_interrupt_leaves_the_call_to_another_thread(node: ScriptedNode) -> N
         assert other.result(10) == 5
 
 
-async def test_tasks_that_begin_together_share_a_call(node: ScriptedNode) -> None:
+async def test_concurrent_tasks_share_a_call(node: ScriptedNode) -> None:
     async with AsyncClient(node.address) as client:
         visits = client.counter("shop", "visits")
         assert await asyncio.gather(*(visits.add() for _ in range(100))) == [100] * 100
     assert amounts(node) == [100]
 
 
-def test_an_interrupt_is_for_one_thread_and_the_others_hear_of_it(
+def test_interrupting_one_thread_reports_an_error_to_the_others(
     node: ScriptedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     interrupt = threading.Event()
@@ -210,9 +210,7 @@ def test_an_interrupt_is_for_one_thread_and_the_others_hear_of_it(
         assert visits.add() == 2
 
 
-async def test_numbers_that_a_counter_cannot_hold_are_refused(
-    node: ScriptedNode, make_client: MakeClient
-) -> None:
+async def test_rejects_numbers_outside_the_counter_range(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node)
     for change in (client.counter("shop", "visits").add, client.maximum("shop", "price").offer):
         with pytest.raises(TypeError):
@@ -222,7 +220,7 @@ async def test_numbers_that_a_counter_cannot_hold_are_refused(
     assert node.received == []
 
 
-async def test_a_set_behaves_like_one(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_shared_set_behaves_like_a_set(node: ScriptedNode, make_client: MakeClient) -> None:
     tags = make_client(node).set("shop", "milk", path=["page", "tags"])
     await settled(tags.update(["red", "blue", "\udcff"]))
     await settled(tags.add("green"))
@@ -231,13 +229,13 @@ async def test_a_set_behaves_like_one(node: ScriptedNode, make_client: MakeClien
     await settled(tags.update([]))
     assert len(updates(node)) == 4
     assert all(request.changes[0].path == ["page", "tags"] for request in updates(node))
-    # A member that is no text, of another client, can be removed as it was read.
+    # A non-UTF-8 member from another client can be removed by passing back the string that was read.
     assert updates(node)[0].changes[0].set.add == [b"red", b"blue", b"\xff"]
     assert await settled(tags.members()) == {"green", "\udcff"}
     assert set(await listed(tags)) == {"green", "\udcff"}
 
 
-def test_in_and_len_ask_the_node(node: ScriptedNode) -> None:
+def test_in_and_len_read_from_the_node(node: ScriptedNode) -> None:
     with Client(node.address) as client:
         tags = client.set("shop", "tags")
         assert not tags
@@ -247,7 +245,7 @@ def test_in_and_len_ask_the_node(node: ScriptedNode) -> None:
         assert len(tags) == 1
 
 
-async def test_other_types(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_flags_registers_and_extrema(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node)
     flag = client.flag("shop", "k", path="open")
     await settled(flag.enable())
@@ -264,7 +262,7 @@ async def test_other_types(node: ScriptedNode, make_client: MakeClient) -> None:
 
 
 @pytest.mark.parametrize("path", [(), ("none", "none")])
-async def test_what_is_not_there_is_empty(
+async def test_absent_values_read_as_empty(
     path: tuple[str, ...], node: ScriptedNode, make_client: MakeClient
 ) -> None:
     if path:
@@ -279,9 +277,11 @@ async def test_what_is_not_there_is_empty(
     assert await settled(client.set("shop", "k", path=path).members()) == frozenset()
 
 
-async def test_a_value_too_large_for_the_answer_is_read(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_reads_a_value_that_is_too_large_for_the_update_response(
+    node: ScriptedNode, make_client: MakeClient
+) -> None:
     node.tells_value = False
-    # Without its data a counter would be 0.
+    # With omit_data, a counter would read as 0.
     client = make_client(node, read=ReadOptions(omit_data=True))
     assert await settled(client.counter("shop", "visits").add(2)) == 2
     _, read = node.received[-1]
@@ -289,7 +289,7 @@ async def test_a_value_too_large_for_the_answer_is_read(node: ScriptedNode, make
     assert not read.options.omit_data
 
 
-async def test_values_of_the_other_kind_are_an_error(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_type_mismatch_is_an_error(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node)
     pipeline = client.pipeline()
 

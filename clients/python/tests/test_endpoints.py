@@ -1,4 +1,4 @@
-"""Which endpoint is next."""
+"""Tests endpoint selection."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ def all_ready(*addresses: str) -> Endpoints:
     return endpoints
 
 
-def test_they_take_turns() -> None:
+def test_uses_round_robin_order() -> None:
     endpoints = all_ready("a:1", "b:1", "c:1")
     assert [endpoints.pick() for _ in range(6)] == [0, 1, 2, 0, 1, 2]
 
 
-def test_a_broken_one_is_passed_over() -> None:
+def test_skips_a_broken_endpoint() -> None:
     endpoints = all_ready("a:1", "b:1", "c:1")
     endpoints.broke(1)
     assert {endpoints.pick() for _ in range(9)} == {0, 2}
 
 
-def test_when_all_are_broken_they_take_turns_again() -> None:
+def test_uses_round_robin_order_when_all_are_broken() -> None:
     endpoints = all_ready("a:1", "b:1")
     endpoints.broke(0)
     endpoints.broke(1)
     assert {endpoints.pick() for _ in range(4)} == {0, 1}
 
 
-def test_when_all_that_take_turns_are_broken_a_learned_one_does() -> None:
+def test_uses_a_discovered_endpoint_when_all_configured_ones_are_broken() -> None:
     endpoints = all_ready("a:1", "b:1")
     learned = endpoints.index_of("c:1")
     endpoints.ready(learned)
@@ -44,13 +44,13 @@ def test_when_all_that_take_turns_are_broken_a_learned_one_does() -> None:
     assert endpoints.pick((), [learned]) in (0, 1)
 
 
-def test_a_connection_that_stands_is_better_than_one_that_may_come_about() -> None:
+def test_prefers_a_ready_endpoint_to_a_connecting_one() -> None:
     endpoints = Endpoints(["a:1", "b:1", "c:1"])
     endpoints.ready(2)
     assert {endpoints.pick() for _ in range(9)} == {2}
 
 
-def test_one_operation_goes_round_before_it_comes_back() -> None:
+def test_tries_every_endpoint_before_reusing_one() -> None:
     endpoints = all_ready("a:1", "b:1", "c:1")
     tried: list[int] = []
     for _ in range(6):
@@ -58,18 +58,18 @@ def test_one_operation_goes_round_before_it_comes_back() -> None:
     assert sorted(tried[:3]) == sorted(tried[3:]) == [0, 1, 2]
 
 
-def test_one_that_works_is_tried_again_rather_than_a_broken_one() -> None:
+def test_prefers_retrying_a_working_endpoint_to_a_broken_one() -> None:
     endpoints = all_ready("a:1", "b:1")
     endpoints.broke(1)
     assert endpoints.pick((), [0]) == 0
 
 
-def test_a_single_endpoint_is_tried_again() -> None:
+def test_retries_a_single_endpoint() -> None:
     endpoints = all_ready("a:1")
     assert endpoints.pick((), [0, 0]) == 0
 
 
-def test_homes_come_first_in_their_order_unless_they_are_broken() -> None:
+def test_prefers_working_replicas_in_order() -> None:
     endpoints = all_ready("a:1", "b:1", "c:1")
     assert endpoints.pick((2, 1)) == 2
     assert endpoints.pick((2, 1), [2]) == 1
@@ -77,7 +77,7 @@ def test_homes_come_first_in_their_order_unless_they_are_broken() -> None:
     assert endpoints.pick((2, 1)) == 1
 
 
-def test_learnt_addresses_are_homes_and_take_no_turns() -> None:
+def test_discovered_endpoints_are_excluded_from_round_robin() -> None:
     endpoints = all_ready("a:1", "b:1")
     learnt = endpoints.index_of("d:1")
     assert learnt == 2
@@ -89,7 +89,7 @@ def test_learnt_addresses_are_homes_and_take_no_turns() -> None:
     assert {endpoints.pick() for _ in range(6)} == {0, 1}
 
 
-def test_somebody_is_told_once_of_each_break() -> None:
+def test_reports_each_endpoint_failure_once() -> None:
     endpoints = all_ready("a:1", "b:1")
     told: list[int] = []
     endpoints.on_unreachable = told.append
@@ -100,7 +100,7 @@ def test_somebody_is_told_once_of_each_break() -> None:
     assert told == [1, 1]
 
 
-def test_endpoints_that_are_none_are_refused() -> None:
+def test_rejects_invalid_endpoints() -> None:
     with pytest.raises(InvalidRequestError, match="at least one"):
         Endpoints([])
     with pytest.raises(InvalidRequestError, match="host:port"):

@@ -1,4 +1,4 @@
-"""What is read out of errors of gRPC."""
+"""Tests the interpretation of gRPC errors."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ DETAIL = types_pb2.ErrorDetail(
 )
 
 
-def test_the_detail_is_found_among_the_trailers() -> None:
+def test_finds_the_detail_in_the_trailers() -> None:
     packed = any_pb2.Any()
     packed.Pack(DETAIL)
     status = Status(code=9, message="too many", details=[any_pb2.Any(type_url="x/other"), packed])
@@ -67,14 +67,14 @@ def test_the_detail_is_found_among_the_trailers() -> None:
     assert not failure.broken
 
 
-def test_items_carry_the_same() -> None:
+def test_item_status_has_the_same_detail() -> None:
     failure = from_item_status(types_pb2.ItemStatus(code=9, message="too many", detail=DETAIL))
     assert failure.code is grpc.StatusCode.FAILED_PRECONDITION
     assert failure.detail is not None
     assert failure.detail.reason is Reason.TOO_MANY_SIBLINGS
 
 
-def test_a_reason_of_a_later_server_is_none_that_we_know() -> None:
+def test_unknown_reason_becomes_unspecified() -> None:
     assert Reason(9_999) is Reason.UNSPECIFIED
 
 
@@ -92,7 +92,7 @@ def test_a_reason_of_a_later_server_is_none_that_we_know() -> None:
         (grpc.StatusCode.UNIMPLEMENTED, "unknown method", False),
     ],
 )
-def test_a_broken_connection_is_told_by_code_and_text(
+def test_detects_a_broken_connection_by_code_and_message(
     code: grpc.StatusCode, message: str, broken: bool
 ) -> None:
     failure = from_rpc_error(EndedCall(code, message))
@@ -101,7 +101,7 @@ def test_a_broken_connection_is_told_by_code_and_text(
     assert failure.maybe_applied
 
 
-def test_what_found_no_connection_was_never_sent() -> None:
+def test_request_without_a_connection_was_not_sent() -> None:
     message = "failed to connect to all addresses; last error: Connection refused"
     refused = from_rpc_error(EndedCall(grpc.StatusCode.UNAVAILABLE, message))
     assert refused.transient
@@ -109,10 +109,10 @@ def test_what_found_no_connection_was_never_sent() -> None:
     assert from_rpc_error(EndedCall(grpc.StatusCode.UNAVAILABLE, "Socket closed")).maybe_applied
 
 
-def test_a_detail_without_an_outcome_does_not_say_that_nothing_happened() -> None:
+def test_detail_without_an_outcome_may_have_been_applied() -> None:
     failure = from_item_status(types_pb2.ItemStatus(code=13, detail=types_pb2.ErrorDetail()))
     assert failure.maybe_applied
 
 
-def test_a_deadline_that_nobody_explains_is_not_tried_again() -> None:
+def test_does_not_retry_deadline_exceeded_without_a_detail() -> None:
     assert not Failure(grpc.StatusCode.DEADLINE_EXCEEDED, "").transient

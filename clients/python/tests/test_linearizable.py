@@ -1,4 +1,4 @@
-"""Writes under a condition: what is sent, and what a "no" means. Locks: taken, kept and lost."""
+"""Tests conditional writes, exact counters and locks."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ TOUCHED = kv_pb2.TouchResponse(applied=True, context=b"written")
 TTL = timedelta(seconds=10)
 
 
-def test_a_condition_that_is_true() -> None:
+def test_true_condition_applies_the_write() -> None:
     world = World([DONE], write=WriteOptions(consistency=1))
     result = world.run(world.operations.compare_and_set("locks", "a", "x", {"revision": 6}))
     assert isinstance(result, PutResult)
@@ -44,7 +44,7 @@ def test_a_condition_that_is_true() -> None:
     assert request.options.consistency == types_pb2.CONSISTENCY_LEVEL_LINEARIZABLE
 
 
-def test_a_condition_that_is_false() -> None:
+def test_false_condition_returns_not_applied() -> None:
     current = kv_pb2.GetResponse(
         state=kv_pb2.GetResponse.STATE_FOUND, versions=[types_pb2.Version(value=types_pb2.Value(data=b"y"))]
     )
@@ -63,14 +63,16 @@ def test_a_condition_that_is_false() -> None:
     ("condition", "outcome"),
     [({"absent": True}, Outcome.UNKNOWN), ({"revision": 0}, Outcome.NOT_APPLIED)],
 )
-def test_a_no_after_a_lost_answer_is_final_for_revisions_alone(condition: Any, outcome: Outcome) -> None:
+def test_not_applied_after_a_lost_response_is_certain_only_for_revisions(
+    condition: Any, outcome: Outcome
+) -> None:
     world = World([broken(), REFUSED])
     result = world.run(world.operations.compare_and_set("locks", "a", "x", condition))
     assert isinstance(result, NotApplied)
     assert result.outcome is outcome
 
 
-def test_it_takes_one_condition() -> None:
+def test_requires_exactly_one_condition() -> None:
     world = World([])
     wrong: list[Any] = [{}, {"absent": True, "revision": 1}, {"present": False}, {"revision": -1}]
     for options in wrong:
@@ -78,7 +80,7 @@ def test_it_takes_one_condition() -> None:
             world.run(world.operations.compare_and_set("locks", "a", "x", options))
 
 
-def test_an_exact_counter_tells_when_what_has_failed_may_count() -> None:
+def test_exact_counter_reports_when_a_failed_addition_may_count() -> None:
     lost = refused(Reason.CONTENTION, Outcome.UNKNOWN, safe_to_retry=False)
     expired = refused(Reason.WRITER_EXPIRED)
     begun = kv_pb2.UpdateResponse(writer_id=b"w")
@@ -91,12 +93,12 @@ def test_an_exact_counter_tells_when_what_has_failed_may_count() -> None:
         assert raised.value.outcome is outcome
     assert raised.value.reason is Reason.WRITER_EXPIRED
     assert world.run(visits.add(3)) == 3
-    # Nothing is uncertain now, so it begins anew by itself.
+    # No addition is uncertain, so the counter starts a new row automatically.
     assert world.run(visits.add(4)) == 4
     assert totals_of(world) == [0, 5, 2, 0, 3, 7, 0, 4]
 
 
-def test_a_write_says_when_it_may_be_a_repetition() -> None:
+def test_write_is_flagged_when_it_may_be_a_retry() -> None:
     marks: list[bool] = []
     answers = iter(
         [refused(Reason.NODE_DRAINING), refused(Reason.CONTENTION, Outcome.UNKNOWN), kv_pb2.PutResponse()]
@@ -115,7 +117,7 @@ def take(world: World, wait: timedelta | None = None) -> locks.Holding:
     return world.run(locks.take(world.operations, "locks", "job", TTL, wait, "ann"))
 
 
-def test_a_lock_is_waited_for() -> None:
+def test_waits_for_a_lock() -> None:
     world = World([REFUSED, REFUSED, DONE])
     holding = take(world)
     assert holding.token == 7
@@ -123,7 +125,7 @@ def test_a_lock_is_waited_for() -> None:
     assert holding.until == pytest.approx(world.now + 10)
 
 
-def test_but_not_for_longer_than_asked() -> None:
+def test_lock_wait_times_out() -> None:
     world = World(lambda _: REFUSED)
     began = world.now
     with pytest.raises(KindredError) as raised:
@@ -133,7 +135,7 @@ def test_but_not_for_longer_than_asked() -> None:
     assert raised.value.reason is Reason.KEY_EXISTS
 
 
-def test_an_old_answer_is_no_lock_until_a_touch_says_so() -> None:
+def test_replayed_acquisition_requires_a_successful_touch() -> None:
     replayed = kv_pb2.PutResponse(applied=True, revision=7, report=types_pb2.WriteReport(replayed=True))
     world = World([replayed, refused(Reason.CONFLICT), replayed, TOUCHED])
     take(world)
@@ -141,21 +143,21 @@ def test_an_old_answer_is_no_lock_until_a_touch_says_so() -> None:
 
 
 def kept(answer: Callable[[Call], Any]) -> tuple[World, locks.Holding]:
-    """A lock after it was kept until it was lost."""
+    """Acquires a lock and renews it until it is lost."""
     world = World(lambda call: DONE if call.method == "Put" else answer(call))
     holding = take(world)
     world.run(locks.keep(holding))
     return world, holding
 
 
-def test_a_lock_is_kept_until_a_touch_is_refused() -> None:
+def test_renews_a_lock_until_a_touch_is_rejected() -> None:
     answers = iter([TOUCHED, broken(), TOUCHED, refused(Reason.CONFLICT)])
     world, _ = kept(lambda _: next(answers))
     touches = [call.request for call in world.calls[1:]]
     assert [request.context for request in touches] == [b"written"] * 4  # type: ignore[attr-defined]
 
 
-def test_a_lock_that_nobody_confirms_is_lost_in_time() -> None:
+def test_unconfirmed_lock_is_lost_before_it_expires() -> None:
     confirmed: list[float] = []
 
     def answer(call: Call) -> Any:
@@ -173,19 +175,19 @@ def test_a_lock_that_nobody_confirms_is_lost_in_time() -> None:
     assert not holding.held
 
 
-def test_a_closed_client_keeps_no_lock() -> None:
+def test_closed_client_stops_renewing_a_lock() -> None:
     world, _ = kept(lambda _: client_closed())
     assert len(world.calls) == 2
 
 
 @pytest.mark.parametrize("reason", [Reason.CONFLICT, Reason.REQUEST_FORGOTTEN])
-def test_to_release_a_lost_lock_is_harmless(reason: Reason) -> None:
+def test_releasing_a_lost_lock_is_harmless(reason: Reason) -> None:
     world = World([DONE, refused(reason)])
     world.run(locks.release(take(world)))
     assert world.calls[-1].request.context == b"written"  # type: ignore[attr-defined]
 
 
-def test_an_exact_counter_that_is_full_leaves_out_what_has_failed_before_it_begins_anew() -> None:
+def test_full_exact_counter_undoes_failed_additions_before_starting_a_new_row() -> None:
     lost = refused(Reason.CONTENTION, Outcome.UNKNOWN, safe_to_retry=False)
     done = kv_pb2.UpdateResponse(writer_id=b"w", value=types_pb2.MergedValue(count=1))
     world = World([done, done, lost, done, done, done])

@@ -1,4 +1,4 @@
-"""What people are told of an endpoint that could not be reached. clients/conformance has the real words."""
+"""Tests the messages for unreachable endpoints. clients/conformance tests them with real gRPC errors."""
 
 from __future__ import annotations
 
@@ -23,27 +23,27 @@ _VERIFY = f"{_LAST}Tls handshake failed (TSI_PROTOCOL_FAILURE): SSL_ERROR_SSL: C
         ),
         (f"{_VERIFY}unable to get local issuer certificate: OK", "authority that is not trusted here", True),
         (f"{_VERIFY}self signed certificate in certificate chain: OK", "that is not trusted here", True),
-        (f"{_VERIFY}certificate has expired: OK", "has expired, or its authority has (the clock here", True),
-        (f"{_VERIFY}certificate is not yet valid: OK", "compare the clocks (the clock here says 20", True),
+        (f"{_VERIFY}certificate has expired: OK", "has expired, or its authority has (the local clock", True),
+        (f"{_VERIFY}certificate is not yet valid: OK", "compare the clocks (the local clock reads 20", True),
         (f"{_LAST}Hostname Verification Check failed.", "is for another host", True),
         (f"{_VERIFY}unsupported certificate purpose: OK", "was made for another use", True),
         (f"{_LAST}Failed to connect to remote host: Connection refused", "connection refused", False),
-        ("DNS resolution failed for nowhere:7400: C-ares status", "its name cannot be resolved", False),
+        ("DNS resolution failed for nowhere:7400: C-ares status", "host name cannot be resolved", False),
         (f"{_LAST}No route to host", "No route to host", False),
     ],
 )
-def test_the_cause_is_named(details: str, text: str, mistake: bool) -> None:
+def test_message_names_the_cause(details: str, text: str, mistake: bool) -> None:
     found = no_connection(details)
     assert found is not None
     assert text in found.text
     assert found.mistake is mistake
 
 
-def test_a_connection_that_broke_was_one() -> None:
+def test_broken_connection_is_not_a_connect_failure() -> None:
     assert no_connection("Socket closed") is None
 
 
-def test_a_mistake_says_more_than_nodes_that_are_down() -> None:
+def test_reports_a_misconfiguration_in_preference_to_down_nodes() -> None:
     attempts = Attempts(3, 60.0, write=True, request_id=b"id")
     for endpoint, details in (
         ("a:1", f"{_LAST}Connection refused"),

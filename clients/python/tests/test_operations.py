@@ -1,4 +1,4 @@
-"""What is tried again, where, when, and what a failure means in the end."""
+"""Tests retries, backoff and the outcomes of failed writes."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ TRANSIENT = (
 )
 
 
-def test_absence_is_an_answer_with_a_context() -> None:
+def test_absent_result_has_a_context() -> None:
     world = World([ABSENT])
     result = world.run(world.operations.get("carts", "ann"))
     assert isinstance(result, Absent)
@@ -49,7 +49,7 @@ def test_absence_is_an_answer_with_a_context() -> None:
 
 
 @pytest.mark.parametrize("reason", TRANSIENT)
-def test_what_passes_by_itself_is_tried_again_elsewhere(reason: Reason) -> None:
+def test_retries_transient_failures_on_another_endpoint(reason: Reason) -> None:
     world = World([refused(reason, Outcome.UNKNOWN), refused(reason), STORED])
     world.run(world.operations.put("carts", "ann", b"milk"))
     assert len({call.endpoint for call in world.calls}) == 3
@@ -59,7 +59,7 @@ def test_what_passes_by_itself_is_tried_again_elsewhere(reason: Reason) -> None:
 
 
 @pytest.mark.parametrize("reason", [reason for reason in Reason if reason not in TRANSIENT])
-def test_nothing_else_is(reason: Reason) -> None:
+def test_does_not_retry_permanent_failures(reason: Reason) -> None:
     world = World([refused(reason, code=grpc.StatusCode.FAILED_PRECONDITION)])
     with pytest.raises(KindredError) as raised:
         world.run(world.operations.put("carts", "ann", b"milk"))
@@ -70,7 +70,7 @@ def test_nothing_else_is(reason: Reason) -> None:
     assert len(raised.value.request_id) == 16
 
 
-def test_what_the_server_calls_unsafe_is_not_tried_again() -> None:
+def test_does_not_retry_if_the_server_marks_it_unsafe() -> None:
     world = World([refused(Reason.RETRY_UNSAFE, Outcome.UNKNOWN, safe_to_retry=False)])
     with pytest.raises(KindredError) as raised:
         world.run(world.operations.delete("carts", "ann"))
@@ -78,7 +78,7 @@ def test_what_the_server_calls_unsafe_is_not_tried_again() -> None:
     assert not raised.value.safe_to_retry
 
 
-def test_pauses_double_up_to_a_second() -> None:
+def test_backoff_doubles_up_to_one_second() -> None:
     world = World([refused(Reason.NODE_DRAINING)] * 9, attempts=9, timeout=60)
     with pytest.raises(KindredError) as raised:
         world.run(world.operations.get("carts", "ann"))
@@ -86,21 +86,21 @@ def test_pauses_double_up_to_a_second() -> None:
     assert raised.value.attempts == 9
 
 
-def test_pauses_have_full_jitter() -> None:
+def test_backoff_has_full_jitter() -> None:
     world = World([refused(Reason.NODE_DRAINING), ABSENT])
     world.chance = 0.0
     world.run(world.operations.get("carts", "ann"))
     assert world.pauses == [0.0]
 
 
-def test_the_server_says_how_long_to_wait_at_least() -> None:
+def test_retry_after_sets_the_minimum_delay() -> None:
     overloaded = refused(Reason.NODE_OVERLOADED, retry_after=timedelta(seconds=0.7))
     world = World([overloaded, ABSENT])
     world.run(world.operations.get("carts", "ann"))
     assert world.pauses == [0.7]
 
 
-def test_nobody_waits_longer_than_there_is_time() -> None:
+def test_does_not_wait_past_the_deadline() -> None:
     overloaded = refused(Reason.NODE_OVERLOADED, retry_after=timedelta(seconds=6))
     world = World([overloaded])
     with pytest.raises(KindredError) as raised:
@@ -109,14 +109,14 @@ def test_nobody_waits_longer_than_there_is_time() -> None:
     assert world.pauses == []
 
 
-def test_each_attempt_gets_the_time_that_is_left() -> None:
+def test_each_attempt_gets_the_remaining_time() -> None:
     overloaded = refused(Reason.NODE_OVERLOADED, retry_after=timedelta(seconds=2))
     world = World([overloaded, overloaded, ABSENT], timeout=5)
     world.run(world.operations.get("carts", "ann"))
     assert [call.timeout for call in world.calls] == pytest.approx([5, 3, 1])
 
 
-def test_once_unknown_always_unknown() -> None:
+def test_unknown_outcome_stays_unknown() -> None:
     world = World([broken(), refused(Reason.NODE_DRAINING)], attempts=2)
     with pytest.raises(KindredError) as raised:
         world.run(world.operations.put("carts", "ann", b"milk"))
@@ -124,7 +124,7 @@ def test_once_unknown_always_unknown() -> None:
     assert raised.value.reason is Reason.NODE_DRAINING
 
 
-def test_a_client_closed_between_two_attempts_does_not_deny_the_first() -> None:
+def test_closing_between_attempts_keeps_the_outcome_of_the_first() -> None:
     world = World([broken(), client_closed()])
     with pytest.raises(ClientClosedError) as raised:
         world.run(world.operations.put("carts", "ann", b"milk"))
@@ -133,7 +133,7 @@ def test_a_client_closed_between_two_attempts_does_not_deny_the_first() -> None:
     assert raised.value.request_id
 
 
-def test_a_client_closed_before_the_first_attempt_has_sent_nothing() -> None:
+def test_closing_before_the_first_attempt_sends_nothing() -> None:
     world = World([client_closed()])
     with pytest.raises(ClientClosedError) as raised:
         world.run(world.operations.put("carts", "ann", b"milk"))
@@ -148,7 +148,7 @@ def test_reads_have_no_outcome() -> None:
     assert raised.value.outcome is Outcome.NONE
 
 
-def test_our_own_deadline_says_less_than_the_answer_before_it() -> None:
+def test_reports_the_previous_failure_instead_of_the_client_deadline() -> None:
     timed_out = refused(Reason.QUORUM_TIMEOUT, Outcome.UNKNOWN, code=grpc.StatusCode.DEADLINE_EXCEEDED)
     cut_off = broken(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
     world = World([timed_out, cut_off], attempts=2)
@@ -158,7 +158,7 @@ def test_our_own_deadline_says_less_than_the_answer_before_it() -> None:
     assert raised.value.attempts == 2
 
 
-def test_a_broken_endpoint_is_skipped_until_it_is_back() -> None:
+def test_skips_a_broken_endpoint_until_it_recovers() -> None:
     world = World([broken(), *[ABSENT] * 7])
     world.run(world.operations.get("carts", "ann"))
     lost = world.calls[0].endpoint
@@ -171,7 +171,7 @@ def test_a_broken_endpoint_is_skipped_until_it_is_back() -> None:
     assert lost in {call.endpoint for call in world.calls[5:]}
 
 
-def test_given_request_ids_are_kept() -> None:
+def test_keeps_the_request_id_of_the_caller() -> None:
     world = World([STORED])
     world.run(
         world.operations.put("carts", "ann", b"milk", write=WriteOptions(request_id=b"0123456789abcdef"))
@@ -179,7 +179,7 @@ def test_given_request_ids_are_kept() -> None:
     assert world.calls[0].request.options.request_id == b"0123456789abcdef"  # type: ignore[attr-defined]
 
 
-def test_options_of_the_client_are_the_default() -> None:
+def test_client_options_are_the_defaults() -> None:
     world = World([ABSENT, ABSENT], read=ReadOptions(consistency=Consistency.ONE))
     world.run(world.operations.get("carts", "ann"))
     world.run(world.operations.get("carts", "ann", ReadOptions(consistency=2)))
@@ -188,7 +188,7 @@ def test_options_of_the_client_are_the_default() -> None:
     assert second.replicas == 2
 
 
-def test_contradictions_are_refused_before_anything_is_sent() -> None:
+def test_rejects_conflicting_options_before_sending() -> None:
     world = World([])
     operations = world.operations
     for steps in (

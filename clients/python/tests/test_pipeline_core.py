@@ -1,4 +1,4 @@
-"""Pipelines: what travels together, and what becomes of what was under way."""
+"""Tests how a pipeline groups operations and handles stream failures."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def group(core: PipelineCore[str], lane: Lane[str]) -> list[kv_pb2.Operation]:
     return list(message.operations) if message else []
 
 
-def test_all_that_waits_travels_together() -> None:
+def test_combines_queued_operations_into_one_message() -> None:
     world, core = one_endpoint()
     for number in range(5):
         lane = get(core, world, f"key-{number}")
@@ -65,7 +65,7 @@ def test_a_message_has_at_most_a_mebibyte_unless_one_operation_is_larger() -> No
     assert core.outstanding == 4
 
 
-def test_each_operation_says_how_much_time_it_has() -> None:
+def test_each_operation_carries_its_remaining_time() -> None:
     world, core = one_endpoint(timeout=2.5)
     lane = get(core, world, "ann")
     world.now += 1
@@ -73,7 +73,7 @@ def test_each_operation_says_how_much_time_it_has() -> None:
     assert operation.timeout.ToTimedelta().total_seconds() == pytest.approx(1.5)
 
 
-def test_answers_are_matched_by_id_in_any_order() -> None:
+def test_matches_results_by_id_in_any_order() -> None:
     world, core = one_endpoint()
     get(core, world, "ann")
     lane = get(core, world, "ben")
@@ -86,7 +86,7 @@ def test_answers_are_matched_by_id_in_any_order() -> None:
     assert core.answered(lane, kv_pb2.PipelineResponse(results=results)) == []
 
 
-def test_they_go_to_all_endpoints_in_turn() -> None:
+def test_distributes_operations_in_round_robin_order() -> None:
     world = World()
     core: PipelineCore[str] = PipelineCore(world.operations)
     lanes = [get(core, world, f"key-{number}") for number in range(6)]
@@ -94,7 +94,7 @@ def test_they_go_to_all_endpoints_in_turn() -> None:
     assert lanes[0] is lanes[3]
 
 
-def test_when_a_stream_breaks_the_rest_is_sent_elsewhere_with_the_same_request_id() -> None:
+def test_retries_elsewhere_with_the_same_request_id_when_a_stream_breaks() -> None:
     world = World(endpoints=["a:1", "b:1"])
     core: PipelineCore[str] = PipelineCore(world.operations)
     lane = put(core, world, "ann")
@@ -113,7 +113,7 @@ def test_when_a_stream_breaks_the_rest_is_sent_elsewhere_with_the_same_request_i
     assert core.outstanding == 1
 
 
-def test_what_was_under_way_is_unknown_and_what_was_not_yet_written_is_not_applied() -> None:
+def test_in_flight_writes_are_unknown_and_queued_writes_are_not_applied() -> None:
     world, core = one_endpoint(attempts=1)
     lane = put(core, world, "written")
     group(core, lane)
@@ -123,7 +123,7 @@ def test_what_was_under_way_is_unknown_and_what_was_not_yet_written_is_not_appli
     assert core.outstanding == 0
 
 
-def test_a_node_that_drains_says_that_nothing_was_applied() -> None:
+def test_draining_node_reports_writes_as_not_applied() -> None:
     world, core = one_endpoint(attempts=1)
     lane = put(core, world, "ann")
     group(core, lane)
@@ -132,7 +132,7 @@ def test_a_node_that_drains_says_that_nothing_was_applied() -> None:
     assert settled.error.outcome is Outcome.NOT_APPLIED
 
 
-def test_a_stream_that_ends_in_good_order_breaks_no_endpoint() -> None:
+def test_clean_stream_end_does_not_mark_the_endpoint_broken() -> None:
     world, core = one_endpoint()
     lane = get(core, world, "ann")
     group(core, lane)
@@ -140,7 +140,7 @@ def test_a_stream_that_ends_in_good_order_breaks_no_endpoint() -> None:
     assert world.endpoints.is_ready(0)
 
 
-def test_items_that_failed_for_now_are_tried_again_and_others_are_not() -> None:
+def test_retries_only_transiently_failed_operations() -> None:
     world, core = one_endpoint()
     get(core, world, "ann")
     lane = get(core, world, "ben")
@@ -157,7 +157,7 @@ def test_items_that_failed_for_now_are_tried_again_and_others_are_not() -> None:
     assert [operation.get.key.key for operation in group(core, lane)] == [b"ann"]
 
 
-def test_silence_ends_with_the_time_of_the_operation() -> None:
+def test_operation_without_a_response_times_out() -> None:
     world, core = one_endpoint(timeout=1)
     lane = put(core, world, "written")
     group(core, lane)

@@ -1,4 +1,4 @@
-"""Where keys live: the same tokens as the server's and every other client's."""
+"""Tests that the client computes the same placement as the server and the other clients."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ FOUR_PARTITIONS = topology_pb2.GetPlacementResponse(
 )
 
 
-def test_the_vectors_that_all_share() -> None:
+def test_matches_the_shared_test_vectors() -> None:
     assert len(GOLDEN["vectors"]) == 1_000
     bits = GOLDEN["partitions"].bit_length() - 1
     for vector in GOLDEN["vectors"]:
@@ -35,11 +35,11 @@ def test_the_vectors_that_all_share() -> None:
         assert token >> (64 - bits) == vector["partition"]
 
 
-def test_no_bucket_is_the_default_bucket() -> None:
+def test_empty_bucket_name_means_the_default_bucket() -> None:
     assert token_of("", b"a") == token_of("default", b"a")
 
 
-def test_the_top_bits_choose_the_homes() -> None:
+def test_top_bits_select_the_replicas() -> None:
     placement = Placement(FOUR_PARTITIONS, ["a:1", "b:2", "x:9"].index)
     assert placement.home_ids(0) == ["n1", "n2"]
     assert placement.home_ids((1 << 62) - 1) == ["n1", "n2"]
@@ -48,7 +48,7 @@ def test_the_top_bits_choose_the_homes() -> None:
     assert placement.homes((1 << 64) - 1) == [0, 2]
 
 
-def test_a_single_partition_has_no_bits() -> None:
+def test_single_partition_uses_no_bits() -> None:
     response = topology_pb2.GetPlacementResponse(
         hash="xxh64",
         partition_bits=0,
@@ -59,7 +59,7 @@ def test_a_single_partition_has_no_bits() -> None:
     assert Placement(response, ["a:1"].index).home_ids((1 << 64) - 1) == ["n1"]
 
 
-def test_the_placement_is_asked_for_once_and_again_when_the_layout_changed() -> None:
+def test_fetches_the_placement_once_per_map_version() -> None:
     placements = Placements(["a:1", "b:2", "x:9"].index)
     assert placements.ask("carts", 100.0)
     assert not placements.ask("carts", 100.5)
@@ -72,7 +72,7 @@ def test_the_placement_is_asked_for_once_and_again_when_the_layout_changed() -> 
     assert not placements.ask("carts", 200.5)
 
 
-def test_a_hash_that_is_not_known_is_not_used() -> None:
+def test_ignores_a_placement_with_an_unknown_hash() -> None:
     placements = Placements(["a:1", "b:2", "x:9"].index)
     response = topology_pb2.GetPlacementResponse()
     response.CopyFrom(FOUR_PARTITIONS)
@@ -81,7 +81,7 @@ def test_a_hash_that_is_not_known_is_not_used() -> None:
     assert placements.homes("carts", b"ann") == ()
 
 
-def test_each_key_goes_to_its_first_home() -> None:
+def test_routes_each_key_to_its_first_replica() -> None:
     absent = kv_pb2.GetResponse(
         state=kv_pb2.GetResponse.STATE_ABSENT, report=types_pb2.ReadReport(topology_epoch=7)
     )
@@ -100,7 +100,7 @@ def test_each_key_goes_to_its_first_home() -> None:
     assert {call.endpoint for call in world.calls[1:]} == {0, 1, 2}
 
 
-def test_the_default_bucket_is_learnt_once_by_whatever_name() -> None:
+def test_fetches_the_default_placement_once_under_either_name() -> None:
     placements = Placements(["a:1", "b:2", "x:9"].index)
     assert placements.ask("", 100.0)
     placements.learn("", FOUR_PARTITIONS)

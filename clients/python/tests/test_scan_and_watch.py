@@ -1,4 +1,4 @@
-"""Scans and watches of both clients: what they give, and how they go on when a stream breaks off."""
+"""Tests scans and watches with both clients, including resuming an interrupted stream."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ DRAINING = fail(grpc.StatusCode.UNAVAILABLE, types_pb2.ERROR_REASON_NODE_DRAININ
 
 
 def page(keys: str, token: str, *, done: bool = False) -> kv_pb2.ScanResponse:
-    """A message with a key for each letter."""
+    """Returns a message with one key per letter."""
     rows = [kv_pb2.ScanRow(key=types_pb2.Key(key=key.encode())) for key in keys]
     progress = kv_pb2.ScanProgress(fraction=0.5, rows=7, bytes=70)
     return kv_pb2.ScanResponse(rows=rows, resume_token=token.encode(), progress=progress, done=done)
@@ -44,7 +44,7 @@ def text_of(token: str) -> str:
 
 
 async def begun(source: Any, count: int) -> list[Any]:
-    """Leaves a loop at an item."""
+    """Returns the first `count` items and exits the loop."""
     items: list[Any] = []
     if hasattr(source, "__aiter__"):
         async for item in source:
@@ -59,13 +59,13 @@ async def begun(source: Any, count: int) -> list[Any]:
     return items
 
 
-async def test_a_scan_goes_on_through_another_node_behind_what_has_come(make_client: MakeClient) -> None:
+async def test_scan_resumes_on_another_node_after_the_last_message(make_client: MakeClient) -> None:
     streams: list[list[Any]] = [
         [page("ab", "behind b"), DRAINING],
         [page("", "further"), page("c", "behind c", done=True)],
     ]
     with ScriptedNode() as one, ScriptedNode() as other:
-        # Whichever is asked first breaks off.
+        # The stream fails on whichever node is called first.
         one.streams = other.streams = streams
         read = ReadOptions(Consistency.ONE, fallback=[Consistency.ANY])
         scan = make_client(one, other, read=read).scan("b", prefix="x", limit=10)
@@ -77,7 +77,7 @@ async def test_a_scan_goes_on_through_another_node_behind_what_has_come(make_cli
     assert await listed(scan) == []
 
 
-async def test_the_token_of_a_scan_that_is_left_leaves_nothing_out(
+async def test_resume_token_of_an_abandoned_scan_skips_no_keys(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
     ended = threading.Event()
@@ -95,16 +95,16 @@ async def test_the_token_of_a_scan_that_is_left_leaves_nothing_out(
     assert await asyncio.to_thread(ended.wait, 30)
 
 
-async def test_a_scan_ends_at_its_limit(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_scan_stops_at_its_limit(node: ScriptedNode, make_client: MakeClient) -> None:
     node.streams = [[page("ab", "behind b")]]
     scan = make_client(node).scan("b", limit=2)
     assert await listed(scan) == [b"a", b"b"]
     assert (scan.done, text_of(scan.resume_token)) == (False, "behind b")
-    with pytest.raises(InvalidRequestError, match="limit is at least 1"):
+    with pytest.raises(InvalidRequestError, match="limit must be at least 1"):
         make_client(node).scan("b", limit=0)
 
 
-async def test_a_scan_fails_at_once_where_trying_again_is_of_no_use_and_else_when_time_is_over(
+async def test_scan_fails_immediately_on_permanent_errors_and_otherwise_at_the_timeout(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
     node.streams = [
@@ -120,7 +120,7 @@ async def test_a_scan_fails_at_once_where_trying_again_is_of_no_use_and_else_whe
     assert raised.value.attempts > 1
 
 
-async def test_another_loop_over_a_scan_that_failed_has_time_of_its_own(
+async def test_new_loop_over_a_failed_scan_gets_a_new_timeout(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
     node.streams = [[DRAINING] for _ in range(100)]
@@ -131,7 +131,7 @@ async def test_another_loop_over_a_scan_that_failed_has_time_of_its_own(
     assert await listed(scan) == [b"a"]
 
 
-async def test_a_count_and_what_keys_hold(node: ScriptedNode, make_client: MakeClient) -> None:
+async def test_count_and_scan_values(node: ScriptedNode, make_client: MakeClient) -> None:
     counter = types_pb2.Version(merged=types_pb2.MergedValue(count=3))
     states = [
         kv_pb2.GetResponse(state=kv_pb2.GetResponse.STATE_FOUND, versions=[counter]),
@@ -148,7 +148,7 @@ async def test_a_count_and_what_keys_hold(node: ScriptedNode, make_client: MakeC
     assert isinstance(absent, Absent)
 
 
-async def test_a_watch_tells_changes_gaps_and_that_it_is_in_step(
+async def test_watch_yields_changed_gap_and_synced_events(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
     absent = kv_pb2.GetResponse(state=kv_pb2.GetResponse.STATE_ABSENT)
@@ -174,7 +174,7 @@ async def test_a_watch_tells_changes_gaps_and_that_it_is_in_step(
     assert (requests[0].key.key, requests[0].include_current) == (b"a", True)
 
 
-def test_a_watch_of_a_key_has_no_range() -> None:
+def test_watch_rejects_a_key_with_a_range() -> None:
     with Client("127.0.0.1:1") as client, pytest.raises(InvalidRequestError, match="not both"):
         client.watch("b", key="a", prefix="a")
 

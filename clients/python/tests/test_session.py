@@ -1,4 +1,4 @@
-"""What a session passes on from one operation to the next."""
+"""Tests how a session passes contexts from one operation to the next."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kindred.v1 import kv_pb2, types_pb2
 
 
 def world_of_contexts() -> World:
-    """Each answer has a context of its own: c1, c2, ..."""
+    """Gives each response a new context: c1, c2, and so on."""
     numbers = itertools.count(1)
 
     def answer(call: Call) -> object:
@@ -26,7 +26,7 @@ def world_of_contexts() -> World:
     return World(answer)
 
 
-def test_reads_ask_for_what_was_seen_and_writes_supersede_it() -> None:
+def test_reads_and_writes_use_the_last_context() -> None:
     world = world_of_contexts()
     session = SessionOperations(world.operations, 10)
     one = ReadOptions(consistency=Consistency.ONE)
@@ -48,7 +48,7 @@ def test_reads_ask_for_what_was_seen_and_writes_supersede_it() -> None:
     assert last.options.min_context == b"c4"
 
 
-def test_keys_and_buckets_are_apart() -> None:
+def test_tracks_keys_and_buckets_separately() -> None:
     world = world_of_contexts()
     session = SessionOperations(world.operations, 10)
     world.run(session.put("carts", "ann", b"milk"))
@@ -59,7 +59,7 @@ def test_keys_and_buckets_are_apart() -> None:
         assert call.request.options.min_context == b""
 
 
-def test_updates_go_on_from_what_was_seen() -> None:
+def test_update_starts_from_the_last_context() -> None:
     world = world_of_contexts()
     session = SessionOperations(world.operations, 10)
     world.run(session.put("carts", "ann", b"milk"))
@@ -74,7 +74,7 @@ def test_updates_go_on_from_what_was_seen() -> None:
     assert last.options.min_context == b"c3"
 
 
-def test_an_update_that_ends_in_a_conflict_is_remembered() -> None:
+def test_remembers_the_context_of_an_update_conflict() -> None:
     def answer(call: Call) -> object:
         if isinstance(call.request, kv_pb2.GetRequest):
             value = types_pb2.Version(value=types_pb2.Value(data=b"milk"))
@@ -93,7 +93,7 @@ def test_an_update_that_ends_in_a_conflict_is_remembered() -> None:
     assert put.context == b"both"
 
 
-def test_no_bucket_is_the_default_bucket() -> None:
+def test_empty_bucket_name_means_the_default_bucket() -> None:
     world = world_of_contexts()
     session = SessionOperations(world.operations, 10)
     world.run(session.put("", "ann", b"milk"))
@@ -103,7 +103,7 @@ def test_no_bucket_is_the_default_bucket() -> None:
     assert get.options.min_context == b"c1"
 
 
-def test_the_key_that_was_not_used_for_longest_is_forgotten() -> None:
+def test_evicts_the_least_recently_used_key() -> None:
     world = world_of_contexts()
     session = SessionOperations(world.operations, 2)
     for key in ("ann", "ben", "ann", "cat"):

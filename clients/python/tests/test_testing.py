@@ -1,4 +1,4 @@
-"""The checker of resolvers must pass those that keep the laws, and find those that break one."""
+"""Tests that check_resolver accepts valid resolvers and detects violations of each law."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def greatest(versions: Sequence[Version]) -> ValueLike | None:
 
 
 @pytest.mark.parametrize("resolver", [last_writer, json_set_union, greatest])
-def test_resolvers_that_keep_the_laws_pass(resolver: Resolver) -> None:
+def test_valid_resolvers_pass(resolver: Resolver) -> None:
     check_resolver(resolver, SETS)
     check_resolver(resolver, SET_STRATEGY, cases=50)
 
@@ -55,7 +55,7 @@ def test_resolvers_that_keep_the_laws_pass(resolver: Resolver) -> None:
         (average, ["1", "2", "7"], "associative"),
     ],
 )
-def test_a_broken_law_is_found_in_examples(resolver: Resolver, values: list[str], law: str) -> None:
+def test_finds_a_violation_with_sample_values(resolver: Resolver, values: list[str], law: str) -> None:
     with pytest.raises(ResolverLawError) as found:
         check_resolver(resolver, values)
     assert found.value.law == law
@@ -63,7 +63,7 @@ def test_a_broken_law_is_found_in_examples(resolver: Resolver, values: list[str]
     assert "resolve(" in str(found.value)
 
 
-def test_a_counterexample_of_a_strategy_is_small() -> None:
+def test_shrinks_a_counterexample_from_a_strategy() -> None:
     with pytest.raises(ResolverLawError) as found:
         check_resolver(first, st.binary())
     assert found.value.law == "commutative"
@@ -71,12 +71,12 @@ def test_a_counterexample_of_a_strategy_is_small() -> None:
     assert all(len(version.value.data) <= 1 for version in found.value.versions if version.value)
 
 
-def test_too_few_examples_prove_nothing() -> None:
+def test_rejects_too_few_sample_values() -> None:
     with pytest.raises(ValueError, match="at least two"):
         check_resolver(first, ["a"])
 
 
-def test_union_of_sets_is_canonical() -> None:
+def test_set_union_is_canonical() -> None:
     def version(data: str, metadata: dict[str, str]) -> Version:
         return Version(Value(data.encode(), "", metadata), Dot(1, 1, 1), (), SOMEWHEN)
 
@@ -84,6 +84,6 @@ def test_union_of_sets_is_canonical() -> None:
     assert united == Value(b'["a","b","c"]', "application/json", {"by": "ben"})
 
 
-def test_what_is_no_array_is_no_set() -> None:
+def test_set_union_rejects_non_arrays() -> None:
     with pytest.raises(ValueError, match="JSON arrays"):
         json_set_union([Version(Value(b'{"a": 1}'), Dot(1, 1, 1), (), SOMEWHEN)])

@@ -1,4 +1,4 @@
-"""Updates: no race is lost in silence, and no change is made twice."""
+"""Tests that update never loses a concurrent write or applies a change twice."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ from kindred.v1 import kv_pb2, types_pb2
 
 
 class Key:
-    """A replica that holds one key: versions, and contexts that name which of them somebody has seen."""
+    """A fake replica with one key. Its contexts record which versions a client has seen."""
 
     def __init__(self, *values: bytes | None, before_write: list[bytes] | None = None) -> None:
         self.versions: dict[int, bytes | None] = dict(enumerate(values, start=1))
         self.written = len(values)
         self.before_write = before_write or []
-        """What others write just before our writes, one for each."""
+        """The values that other clients write concurrently, one before each of this client's writes."""
         self.refuse: list[Failure] = []
         self.clocks: dict[int, int] = {}
-        """Up to which number the writer of a version had seen all others."""
+        """For each version, the number up to which its writer had seen all versions."""
 
     def answer(self, call: Call) -> object:
         match call.request:
@@ -102,25 +102,25 @@ def run(key: Key, change: object, update_attempts: int | None = None, **options:
     return world.run(steps)
 
 
-def test_an_absent_key_is_created() -> None:
+def test_creates_an_absent_key() -> None:
     key = Key()
     run(key, add("milk"))
     assert list(key.versions.values()) == [b'["milk"]']
 
 
-def test_a_value_is_changed_with_its_context() -> None:
+def test_writes_with_the_context_of_the_read() -> None:
     key = Key(b'["eggs"]')
     run(key, add("milk"))
     assert list(key.versions.values()) == [b'["eggs","milk"]']
 
 
-def test_siblings_are_resolved_before_the_change() -> None:
+def test_resolves_siblings_before_the_change() -> None:
     key = Key(b'["eggs"]', b'["tea"]', None)
     run(key, add("milk"), resolver=json_set_union)
     assert list(key.versions.values()) == [b'["eggs","milk","tea"]']
 
 
-def test_siblings_without_a_resolver_are_an_error_with_all_that_resolves_them() -> None:
+def test_siblings_without_a_resolver_raise_with_versions_and_context() -> None:
     key = Key(b'["eggs"]', b'["tea"]')
     with pytest.raises(ConflictError) as raised:
         run(key, add("milk"))
@@ -130,20 +130,20 @@ def test_siblings_without_a_resolver_are_an_error_with_all_that_resolves_them() 
     assert not raised.value.applied
 
 
-def test_a_write_that_raced_is_resolved_until_one_version_is_left() -> None:
+def test_merges_concurrent_writes_until_one_version_is_left() -> None:
     key = Key(b'["eggs"]', before_write=[b'["tea"]', b'["rice"]'])
     result = run(key, add("milk"), resolver=json_set_union)
     assert list(key.versions.values()) == [b'["eggs","milk","rice","tea"]']
     assert result.versions_held == 1  # type: ignore[attr-defined]
 
 
-def test_without_a_resolver_a_race_is_reported_and_left() -> None:
+def test_reports_and_keeps_siblings_without_a_resolver() -> None:
     key = Key(b'["eggs"]', before_write=[b'["tea"]'])
     result = run(key, add("milk"))
     assert result.versions_held == 2  # type: ignore[attr-defined]
 
 
-def test_a_race_that_outlasts_the_attempts_is_given_up_and_the_write_said_to_be_applied() -> None:
+def test_raises_with_applied_set_when_merge_attempts_run_out() -> None:
     key = Key(before_write=[b'["%d"]' % number for number in range(99)])
     with pytest.raises(ConflictError) as raised:
         run(key, add("milk"), resolver=json_set_union, update_attempts=10)
@@ -152,19 +152,19 @@ def test_a_race_that_outlasts_the_attempts_is_given_up_and_the_write_said_to_be_
     assert not raised.value.safe_to_retry
 
 
-def test_a_write_whose_race_outlasts_the_timeout_succeeds_and_leaves_the_rest_to_others() -> None:
+def test_succeeds_and_leaves_siblings_when_merging_times_out() -> None:
     key = Key(before_write=[b'["%d"]' % number for number in range(999)])
     result = run(key, add("milk"), resolver=json_set_union)
     assert result.versions_held == 2  # type: ignore[attr-defined]
     assert b"milk" in result.value.data  # type: ignore[attr-defined]
 
 
-def test_a_write_that_another_writer_has_merged_is_done() -> None:
+def test_returns_when_another_writer_has_merged_the_write() -> None:
     key = Key(b'["eggs"]', before_write=[b'["tea"]'])
 
     def answer(call: Call) -> object:
         if len(world.calls) == 3:
-            # Another update has merged what versions 2 and 3 hold, and races a third writer.
+            # Another update has merged versions 2 and 3, concurrently with a third writer.
             key.versions = {4: b'["eggs","milk","tea"]', 5: b'["rice"]'}
             key.clocks = {4: 3}
         return key.answer(call)
@@ -177,9 +177,9 @@ def test_a_write_that_another_writer_has_merged_is_done() -> None:
     assert len(world.calls) == 3
 
 
-def test_a_resolver_that_fails_after_the_write_does_not_hide_that_it_is_applied() -> None:
+def test_resolver_failure_after_the_write_reports_it_as_applied() -> None:
     def fails(versions: object) -> ValueLike:
-        raise ValueError("no set")
+        raise ValueError("not a set")
 
     key = Key(b'["eggs"]', before_write=[b'["tea"]'])
     with pytest.raises(ConflictError) as raised:
@@ -193,14 +193,14 @@ def test_a_resolver_that_fails_after_the_write_does_not_hide_that_it_is_applied(
 @pytest.mark.parametrize(
     "read", [ReadOptions(on_conflict=OnConflict.PICK_LATEST), ReadOptions(omit_data=True)]
 )
-def test_a_read_that_leaves_out_what_the_write_would_supersede_is_refused(read: ReadOptions) -> None:
+def test_rejects_read_options_that_omit_versions_or_data(read: ReadOptions) -> None:
     key = Key(b'["eggs"]', b'["tea"]')
     with pytest.raises(InvalidRequestError):
         run(key, add("milk"), resolver=json_set_union, read=read)
     assert len(key.versions) == 2
 
 
-def test_the_expiry_is_that_of_the_first_write_and_kept_when_a_race_is_resolved() -> None:
+def test_merging_keeps_the_expiry_of_the_first_write() -> None:
     key = Key(b'["eggs"]', before_write=[b'["tea"]'])
     world = World(key.answer)
     steps = update(
@@ -218,7 +218,7 @@ def test_the_expiry_is_that_of_the_first_write_and_kept_when_a_race_is_resolved(
 
 
 @pytest.mark.parametrize("bucket", ["", "default"])
-def test_no_bucket_is_the_default_bucket(bucket: str) -> None:
+def test_empty_bucket_name_means_the_default_bucket(bucket: str) -> None:
     key = Key(b'["eggs"]', b'["tea"]')
     world = World(key.answer, resolvers={"default": json_set_union})
     world.run(update(world.operations, bucket, "ann", add("milk")))  # type: ignore[arg-type]
@@ -229,7 +229,7 @@ def test_no_bucket_is_the_default_bucket(bucket: str) -> None:
     "reason",
     [Reason.TOO_MANY_SIBLINGS, Reason.CONFLICT, Reason.KEY_EXISTS, Reason.CONTEXT_NOT_REACHED],
 )
-def test_a_write_that_was_not_applied_begins_again(reason: Reason) -> None:
+def test_restarts_after_a_write_that_was_not_applied(reason: Reason) -> None:
     key = Key(b'["eggs"]')
     key.refuse = [refused(reason, code=grpc.StatusCode.FAILED_PRECONDITION)]
     seen: list[bytes | None] = []
@@ -239,12 +239,12 @@ def test_a_write_that_was_not_applied_begins_again(reason: Reason) -> None:
         return b"[]"
 
     run(key, change)
-    # CONTEXT_NOT_REACHED is tried again before it comes to that.
+    # CONTEXT_NOT_REACHED is retried at a lower layer, so update doesn't see it.
     assert len(seen) == (1 if reason is Reason.CONTEXT_NOT_REACHED else 2)
 
 
 @pytest.mark.parametrize("update_attempts", [10, None])
-def test_lost_races_are_bounded_by_attempts_or_by_time(update_attempts: int | None) -> None:
+def test_attempts_or_timeout_limit_the_lost_races(update_attempts: int | None) -> None:
     key = Key(b'["eggs"]')
     key.refuse = [refused(Reason.TOO_MANY_SIBLINGS, code=grpc.StatusCode.FAILED_PRECONDITION)] * 99
     with pytest.raises(ConflictError) as raised:
@@ -255,7 +255,7 @@ def test_lost_races_are_bounded_by_attempts_or_by_time(update_attempts: int | No
     assert len(key.refuse) == 99 - (update_attempts or 14)
 
 
-def test_a_write_that_may_be_applied_is_not_changed_again() -> None:
+def test_does_not_reapply_a_change_with_an_unknown_outcome() -> None:
     key = Key(b'["eggs"]')
     key.refuse = [
         broken(),
@@ -279,7 +279,7 @@ def test_keep_writes_nothing_and_delete_deletes() -> None:
     assert list(key.versions.values()) == [None]
 
 
-def test_a_given_request_id_is_that_of_the_first_write_only() -> None:
+def test_request_id_of_the_caller_applies_only_to_the_first_write() -> None:
     key = Key(b'["eggs"]', before_write=[b'["tea"]'])
     world = World(key.answer)
     write = WriteOptions(request_id=b"0123456789abcdef")

@@ -1,4 +1,4 @@
-"""What reads answer: immutable, comparable, and made no sooner than somebody looks at it."""
+"""Tests that read results are immutable, comparable and built lazily."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def answered(data: bytes = b"milk") -> Found:
     return found
 
 
-def test_what_was_found_tells_all_of_its_version_and_how_it_was_read() -> None:
+def test_found_exposes_its_version_and_report() -> None:
     value = Value(b"milk", "text/plain", {"by": "ann"})
     version = Version(
         value, Dot(7, 1, 2), (Dot(7, 1, 1),), datetime(1970, 1, 2, tzinfo=timezone.utc), expire_time=None
@@ -49,16 +49,16 @@ def test_what_was_found_tells_all_of_its_version_and_how_it_was_read() -> None:
     assert repr(answered()).startswith("Found(value=Value(data=b'milk', content_type='text/plain'")
 
 
-def test_what_was_found_is_copied_and_pickled_whole() -> None:
+def test_found_can_be_copied_and_pickled() -> None:
     found = answered()
     assert pickle.loads(pickle.dumps(found)) == found
     assert copy.deepcopy(found) == found
     assert found.version is found.version
 
 
-def test_what_was_found_cannot_be_changed() -> None:
+def test_found_is_immutable() -> None:
     found = answered()
-    with pytest.raises(AttributeError, match="value of what was found cannot be set"):
+    with pytest.raises(AttributeError, match="cannot set value: Found is immutable"):
         found.value = Value(b"bread")
-    with pytest.raises(AttributeError, match="context of what was found cannot be deleted"):
+    with pytest.raises(AttributeError, match="cannot delete context: Found is immutable"):
         del found.context

@@ -1,6 +1,6 @@
-"""The plugin that buf needs for gRPC stubs: hands the request on to the protoc inside grpcio-tools.
+"""A buf plugin that generates gRPC stubs by forwarding the request to the protoc in grpcio-tools.
 
-grpcio-tools has this generator built into its protoc, and nothing that speaks the plugin protocol.
+grpcio-tools builds this generator into its protoc and doesn't provide it as a standalone plugin.
 """
 
 from __future__ import annotations

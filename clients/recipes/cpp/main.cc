@@ -1,4 +1,4 @@
-// Kindred with the bare C++ stub: writes a key, races two writes, resolves them, and reads an error's detail.
+// Uses the generated C++ stub to write a key, create and resolve a conflict, and read the details of an error.
 
 #include <grpcpp/grpcpp.h>
 
@@ -15,12 +15,12 @@
 
 namespace kv = kindred::v1;
 
-// Every call needs a deadline of its own: a context serves one call.
+// A ClientContext serves only one call, so every call needs its own deadline.
 void SetDeadline(grpc::ClientContext& context) {
   context.set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(5));
 }
 
-// 16 random bytes, the same for each repetition of one logical write: it then counts once.
+// Returns 16 random bytes. Reuse the ID for every retry of a write, so that Kindred applies the write once.
 std::string RequestId() {
   std::random_device random;
   std::string id;
@@ -28,7 +28,7 @@ std::string RequestId() {
   return id;
 }
 
-// What the server says about a failure. Without a detail the outcome of a write is unknown.
+// Returns the server's details about a failure. If there are none, the outcome of a write is unknown.
 kv::ErrorDetail DetailOf(const grpc::Status& status) {
   google::rpc::Status packed;
   kv::ErrorDetail detail;
@@ -51,7 +51,7 @@ kv::GetResponse Get(kv::KeyValueService::Stub& stub, const std::string& key) {
   return response;
 }
 
-// `causality`: the context of an earlier answer for this key, or empty for a blind write.
+// `causality` is the context from an earlier response for this key, or empty for a blind write.
 kv::PutResponse Put(kv::KeyValueService::Stub& stub, const std::string& key, const std::string& data,
                     const std::string& causality) {
   kv::PutRequest request;
@@ -66,7 +66,7 @@ kv::PutResponse Put(kv::KeyValueService::Stub& stub, const std::string& key, con
     kv::PutResponse response;
     status = stub.Put(&context, request, &response);
     if (status.ok()) return response;
-    // With the request id a repetition is safe, also after a broken connection.
+    // The request ID makes a retry safe, even after a connection failure.
     if (status.error_code() != grpc::StatusCode::UNAVAILABLE && status.error_code() != grpc::StatusCode::ABORTED) break;
   }
   throw std::runtime_error(kv::ErrorReason_Name(DetailOf(status).reason()) + ": " + status.error_message());
@@ -85,7 +85,7 @@ void Tour(const std::string& address) {
   const kv::GetResponse both = Get(*stub, key);
   std::string merged;
   for (const auto& version : both.versions()) {
-    if (!version.has_value()) continue;  // a deletion that raced
+    if (!version.has_value()) continue;  // Skip a concurrent deletion.
     merged += (merged.empty() ? "" : " | ") + version.value().data();
   }
   std::cout << kv::GetResponse::State_Name(both.state()) << ": " << merged << "\n";

@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# Kindred with the bare Ruby stub: writes a key, races two writes, resolves them, and reads an error's detail.
+# Uses the generated Ruby stub to write a key, create and resolve a conflict, and read the details of an error.
 
 require 'grpc'
 require 'securerandom'
@@ -11,7 +11,7 @@ require 'kindred/v1/types_pb'
 V1 = Kindred::V1
 DETAIL_TYPE = 'type.googleapis.com/kindred.v1.ErrorDetail'
 
-# One key at a time through one node.
+# Reads and writes single keys through one node.
 class Store
   def initialize(address)
     @stub = V1::KeyValueService::Stub.new(address, :this_channel_is_insecure, timeout: 5)
@@ -21,10 +21,10 @@ class Store
     @stub.get(V1::GetRequest.new(key: V1::Key.new(key: key)))
   end
 
-  # +context+: that of an earlier answer for this key; nil for a blind write.
+  # +context+ comes from an earlier response for this key, or is nil for a blind write.
   def put(key, data, context: nil)
     request = V1::PutRequest.new(key: V1::Key.new(key: key), value: V1::Value.new(data: data))
-    # The same for each repetition of one logical write: it then counts once.
+    # Every retry reuses this ID, so that Kindred applies the write once.
     request.options = V1::WriteOptions.new(request_id: SecureRandom.bytes(16))
     request.context = context unless context.nil?
     attempts = 0
@@ -38,7 +38,7 @@ class Store
   end
 end
 
-# What the server says about a failure; nil: nothing, and the outcome of a write is unknown.
+# Returns the server's details about a failure. If it returns nil, the outcome of a write is unknown.
 def detail_of(error)
   packed = error.metadata['grpc-status-details-bin']
   return nil if packed.nil?

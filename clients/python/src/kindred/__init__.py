@@ -1,7 +1,7 @@
-"""A client of Kindred, a key-value store that keeps what raced until you say what becomes of it.
+"""The Python client for Kindred, a distributed key-value store.
 
-Start with `Client`, or `AsyncClient` for asyncio. `kindred.resolvers` has functions that resolve siblings,
-`kindred.testing` checks those of your own, and `kindred.v1` is the bare API, generated.
+Start with `Client`, or with `AsyncClient` for asyncio. `kindred.resolvers` provides functions that merge
+siblings, `kindred.testing` checks your own resolvers, and `kindred.v1` contains the generated gRPC stubs.
 """
 
 from kindred._batch import BatchItem, Delete, Mutation, Put

@@ -1,4 +1,4 @@
-"""Carries out steps on the event loop."""
+"""Executes steps on the event loop."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from kindred.v1.watch_pb2_grpc import WatchServiceStub
 
 
 class Connections:
-    """One channel for each endpoint, opened when first needed: clients may be made before a loop runs."""
+    """One channel per endpoint, opened lazily because a client can be created before the loop starts."""
 
     def __init__(self, endpoints: Endpoints, tls: Tls | None, token: Token | None) -> None:
         self._endpoints = endpoints
@@ -39,11 +39,11 @@ class Connections:
 
     @property
     def metadata(self) -> Metadata:
-        """Of a call that is made now."""
+        """The metadata for a new call, with the current access token."""
         return call_metadata(self._token)
 
     def methods(self, endpoint: int) -> dict[str, Any]:
-        """The methods of the stubs of an endpoint, by name."""
+        """Returns the stub methods of an endpoint, by name."""
         methods = self._methods.get(endpoint)
         if methods is not None:
             return methods
@@ -65,7 +65,7 @@ class Connections:
             await channel.close()
 
     async def run(self, steps: Steps[T]) -> T:
-        """Carries out an operation."""
+        """Runs an operation to completion."""
         reply: Any = None
         while True:
             try:
@@ -75,7 +75,7 @@ class Connections:
             reply = await self._carry_out(step)
 
     async def run_batch(self, batch: Batch[R]) -> AsyncIterator[BatchItem[R]]:
-        """Makes the calls of a batch, and yields the items that each answered."""
+        """Makes the calls of a batch and yields the completed items after each call."""
         while batch.pending:
             items, failure = await self._call_batch(batch)
             failed, delay = batch.ended(failure)
@@ -86,8 +86,8 @@ class Connections:
                 await asyncio.sleep(delay)
 
     async def _call_batch(self, batch: Batch[R]) -> tuple[list[BatchItem[R]], Failure | None]:
-        """One call of a batch: the items that it answered, and how it failed."""
-        # All are taken before any is handed out: a deadline does not wait for whoever uses them.
+        """Makes one call of a batch. Returns the completed items and the call's failure, if any."""
+        # Read every item before yielding any, so that a slow consumer can't exceed the call's deadline.
         items: list[BatchItem[R]] = []
         request, timeout = batch.request()
         try:
@@ -109,7 +109,7 @@ class Connections:
         return items, None
 
     async def run_stream(self, stream: ResumedStream[R]) -> AsyncIterator[R]:
-        """Makes the calls of a stream, and yields what comes. Leaving it ends the call."""
+        """Yields the items of a stream, resuming it as needed. Closing the iterator cancels the call."""
         stream._start()
         while not stream._over:
             failure = None
@@ -153,16 +153,16 @@ class Connections:
                 return await result if inspect.isawaitable(result) else result
 
     def _when_closed(self, error: Exception) -> Failure:
-        # A UsageError is what gRPC raises for a channel that has just been closed.
+        # gRPC raises UsageError if the channel has just been closed.
         if not self._closed:
             raise error
         return client_closed(error)
 
     def _when_cancelled(self, error: asyncio.CancelledError) -> Failure:
-        # Closing a channel cancels its calls, and so what waits for them, though nobody cancelled the task.
+        # Closing a channel cancels its calls. That raises CancelledError even if the task wasn't canceled.
         if not self._closed or _task_is_cancelled():
             raise error
-        return Failure(grpc.StatusCode.CANCELLED, "the client was closed meanwhile", cause=error)
+        return Failure(grpc.StatusCode.CANCELLED, "the client closed during the call", cause=error)
 
     def _check_open(self) -> None:
         if self._closed:
@@ -186,7 +186,7 @@ class Connections:
         return methods
 
     def _watch(self, endpoint: int) -> None:
-        """Watches a connection until it is ready."""
+        """Monitors a connection until it is ready."""
         channel = self._channels.get(endpoint)
         if channel is not None and endpoint not in self._watches:
             loop = asyncio.get_running_loop()
@@ -199,12 +199,12 @@ class Connections:
                 self._endpoints.broke(endpoint)
             await channel.wait_for_state_change(state)
             state = channel.get_state(try_to_connect=True)
-        # First, so that whoever finds it broken from now on watches it anew.
+        # Remove the entry first, so that a new failure starts a new monitoring task.
         self._watches.pop(endpoint, None)
         self._endpoints.ready(endpoint)
 
 
 def _task_is_cancelled() -> bool:
-    # Before 3.11 tasks do not tell.
+    # Task.cancelling() requires Python 3.11.
     task = asyncio.current_task()
     return sys.version_info >= (3, 11) and task is not None and task.cancelling() > 0

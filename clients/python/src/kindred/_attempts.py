@@ -1,4 +1,4 @@
-"""Whether and when an operation is tried again, and what its failure means in the end."""
+"""Decides whether and when to retry an operation, and determines its final outcome."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from kindred.errors import ClientClosedError, KindredError, Outcome
 
 FIRST_DELAY_S = 0.025
 DELAY_MAX_S = 1.0
-# With less time than this left, another attempt would only end in our own deadline.
+# An attempt with less time left than this would only hit the deadline.
 _WORTH_TRYING_S = 0.005
 
 
 class Attempts:
-    """The attempts of one operation. A write carries one request id through all of them."""
+    """The retry state of one operation. All attempts of a write share one request ID."""
 
     __slots__ = ("_error", "_limit", "_maybe_applied", "_request_id", "_write", "deadline", "made")
 
@@ -28,13 +28,13 @@ class Attempts:
         self._error: tuple[Failure, str] | None = None
 
     def failed(self, failure: Failure, endpoint: str, now: float, chance: float) -> float | None:
-        """Takes note of an attempt that failed. Answers the seconds to wait before the next; None: give up.
+        """Records a failed attempt. Returns the delay before the next one in seconds, or None to give up.
 
-        `chance` is uniform in 0..1: the delay has full jitter, so that clients that failed together do not
-        come back together.
+        `jitter` is uniform between 0 and 1. Full jitter prevents clients that failed together from
+        retrying together.
         """
         if failure.closed:
-            # What the attempts before it have done is not known any the better.
+            # Closing the client doesn't change the outcome of earlier attempts.
             self._error = (failure, self._error[1] if self._error else "")
             return None
         self.made += 1
@@ -48,7 +48,7 @@ class Attempts:
         return delay if now + delay + _WORTH_TRYING_S < self.deadline else None
 
     def error(self) -> KindredError:
-        """What the caller is told, after at least one attempt failed, or the client was closed."""
+        """Returns the error for the caller. Requires a failed attempt or a closed client."""
         assert self._error is not None
         failure, endpoint = self._error
         if failure.closed:
@@ -75,16 +75,16 @@ class Attempts:
 
     @property
     def outcome(self) -> Outcome:
-        """What became of the write: once one attempt may have been applied, no later one can deny it."""
+        """The outcome of the write. If any attempt may have been applied, the outcome stays UNKNOWN."""
         if not self._write:
             return Outcome.NONE
         return Outcome.UNKNOWN if self._maybe_applied else Outcome.NOT_APPLIED
 
 
 def _says_less(failure: Failure, before: Failure) -> bool:
-    """Whether the caller learns more from the attempt before this one."""
+    """Returns True if the previous failure is more useful to the caller than the new one."""
     if failure.no_connection and before.no_connection:
-        # That another node is down says less than what somebody has to put right.
+        # A configuration error is more useful than a report that another node is down.
         return before.no_connection.mistake and not failure.no_connection.mistake
-    # Our own deadline cut this attempt off.
+    # The client's own deadline interrupted this attempt.
     return failure.code is grpc.StatusCode.DEADLINE_EXCEEDED and failure.detail is None

@@ -1,4 +1,4 @@
-"""What the blocking and the asyncio client have in common: everything but how they wait."""
+"""The base class of the blocking and asyncio clients."""
 
 from __future__ import annotations
 
@@ -23,23 +23,23 @@ if TYPE_CHECKING:
 
 
 class BaseClient(ABC):
-    """A client of a Kindred cluster. Any node serves any request, so one endpoint is enough to begin with.
+    """A client for a Kindred cluster. Any node can serve any request, so one endpoint is enough to start.
 
-    Where a method takes a bucket, ``"bucket/group"`` means a group of keys in it.
+    Wherever a method takes a bucket, you can pass ``"bucket/group"`` to address a key group.
 
-    :param endpoints: one or several ``"host:port"``. Requests go to them in turn; one that is broken is
-        skipped while others work.
-    :param timeout: seconds that an operation may take, with all its attempts.
-    :param attempts: how often an operation is tried, where that is safe.
-    :param read: options of reads that are given none.
-    :param write: options of writes that are given none.
-    :param tls: talk TLS; without it, in the clear.
-    :param token: sent with each call as ``authorization: Bearer ...``. A function is asked each time, so that
-        a program can renew it. Pipelines follow, too.
-    :param direct_routing: learn where keys live, and send each request straight to a replica. Saves a hop
-        between nodes; their addresses must be reachable from here.
-    :param resolvers: for each bucket that has one, the function that makes one value of several that raced.
-    :param update_attempts: how often `update` tries to win a race. None: as often as `timeout` allows.
+    :param endpoints: one or more ``"host:port"`` addresses, used in round-robin order. The client skips a
+        failed endpoint while others work.
+    :param timeout: the time limit of an operation in seconds, including retries.
+    :param attempts: the maximum number of attempts of an operation that is safe to retry.
+    :param read: the default options for reads.
+    :param write: the default options for writes.
+    :param tls: the TLS settings. Without them, the client connects in plaintext.
+    :param token: an access token, sent with each call as ``authorization: Bearer ...``. To renew it, pass
+        a function, which the client calls for every request. Pipelines also pick up the new token.
+    :param direct_routing: sends each request straight to a replica of its key, which saves a network hop.
+        The client must be able to reach every node's address.
+    :param resolvers: a mapping from bucket names to the functions that merge siblings in `update`.
+    :param update_attempts: how many times `update` tries to win a race. If None, only `timeout` limits it.
     """
 
     def __init__(
@@ -77,7 +77,7 @@ class BaseClient(ABC):
         read: ReadOptions | None = None,
         write: WriteOptions | None = None,
     ) -> Self:
-        """The same client with other options, over the same connections."""
+        """Returns a client that has different defaults and shares this client's connections."""
         settings = self._operations.settings
         other = copy.copy(self)
         other._operations = self._operations.with_settings(

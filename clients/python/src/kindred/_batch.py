@@ -1,4 +1,4 @@
-"""Many keys in one call: which items are answered, and which are to be sent again."""
+"""Tracks which items of a batch are complete and which need a retry."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ BatchMethod: TypeAlias = Literal["BatchGet", "BatchWrite"]
 
 @dataclass(frozen=True, slots=True)
 class BatchItem(Generic[R]):
-    """The result of one item of a batch. An error of one item is a value, and says nothing of the others."""
+    """The result of one batch item. A failure is returned as a value and doesn't affect other items."""
 
     index: int
-    """Which item: its position in what was asked for, from 0."""
+    """The zero-based position of the item in the request."""
     result: R | KindredError
 
 
 @dataclass(frozen=True, slots=True)
 class Put:
-    """A put, as an item of `batch_write`."""
+    """A put operation for `batch_write`."""
 
     bucket: str
     key: str | bytes
@@ -51,7 +51,7 @@ class Put:
 
 @dataclass(frozen=True, slots=True)
 class Delete:
-    """A delete, as an item of `batch_write`."""
+    """A delete operation for `batch_write`."""
 
     bucket: str
     key: str | bytes
@@ -64,10 +64,10 @@ Mutation: TypeAlias = Put | Delete
 
 
 class Batch(Generic[R]):
-    """The items of one batch, over as many calls as they need.
+    """The state of one batch, which can span several calls.
 
-    Use: while `pending`, make the call that `request` gives, tell each response to `answered`, and its end
-    to `ended`, which says how long to wait before the next.
+    While `pending` is true, send the message that `request` returns and pass each response to
+    `on_response`. When the call ends, call `ended`, which returns the delay before the next call.
     """
 
     def __init__(
@@ -100,11 +100,11 @@ class Batch(Generic[R]):
 
     @property
     def pending(self) -> bool:
-        """Whether another call is to be made. The first always is: what is wrong with it the server says."""
+        """True if another call is needed. Even an empty batch is sent once, so the server validates it."""
         return bool(self._pending) or self._begun_at is None
 
     def request(self) -> tuple[Any, float]:
-        """The message of the next call, which goes to `endpoint`, and its timeout in seconds."""
+        """Returns the next request, which goes to `endpoint`, and its timeout in seconds."""
         if self._begun_at is None:
             self._begun_at = self._operations.clock()
         self.endpoint = self._operations.endpoints.pick((), self._tried)
@@ -116,7 +116,7 @@ class Batch(Generic[R]):
         )
 
     def answered(self, response: Any) -> BatchItem[R] | None:
-        """Takes one response of the stream. Answers the item's result; None: it will be tried again."""
+        """Handles one response. Returns the item's result, or None if the item will be retried."""
         index = self._pending[response.index]
         self._unanswered.discard(index)
         self._any_answer = True
@@ -128,13 +128,13 @@ class Batch(Generic[R]):
         return self._item_failed(index, from_item_status(response.status))
 
     def ended(self, failure: Failure | None) -> tuple[list[BatchItem[R]], float]:
-        """Takes the end of a call. Answers items that failed for good, and how long to wait before the next.
+        """Handles the end of a call. Returns the permanently failed items and the delay before a retry.
 
-        Raises when the batch failed as a whole before anything was answered.
+        Raises if the whole batch fails before any response arrives.
         """
         results: list[BatchItem[R]] = []
         if failure is None and self._unanswered:
-            failure = Failure(grpc.StatusCode.UNAVAILABLE, "the stream ended before all items were answered")
+            failure = Failure(grpc.StatusCode.UNAVAILABLE, "the stream ended before all results arrived")
         if failure is not None:
             if failure.broken:
                 self._operations.endpoints.broke(self.endpoint)
@@ -151,7 +151,7 @@ class Batch(Generic[R]):
 
     @contextmanager
     def clock_stopped(self) -> Iterator[None]:
-        """The time that results are used in is not that of the batch."""
+        """Excludes the time that the caller spends processing results from the batch's timeout."""
         stopped_at = self._operations.clock()
         try:
             yield
@@ -159,7 +159,7 @@ class Batch(Generic[R]):
             self._stopped_for += self._operations.clock() - stopped_at
 
     def _elapsed(self) -> float:
-        """The seconds of the batch's timeout that are over."""
+        """Returns how many seconds of the timeout the batch has used."""
         now = self._operations.clock()
         return 0.0 if self._begun_at is None else now - self._begun_at - self._stopped_for
 
@@ -226,7 +226,7 @@ def batch_write(
 def _mutation_message(
     requests: Requests, mutation: Mutation, shared: WriteOptions, item_id: bytes
 ) -> kv_pb2.Mutation:
-    # Every item has an id of its own, so that those without an answer can be sent again without the others.
+    # Each item has its own request ID, so that it can be retried without the rest of the batch.
     write = mutation.write or shared
     own_id = mutation.write.request_id if mutation.write else None
     if own_id is None:
@@ -239,7 +239,7 @@ def _mutation_message(
         case Delete(bucket, key, context, blind):
             message = kv_pb2.Mutation(delete=requests.delete(bucket, key, context, blind, write))
     if own_id is None and shared.request_id is None:
-        # The id is new, and so is the write.
+        # The ID was just generated, so this write can't be a retry.
         _options_of(message).ClearField("retry")
     return message
 
@@ -249,6 +249,6 @@ def _options_of(message: kv_pb2.Mutation) -> types_pb2.WriteOptions:
 
 
 def _item_id(batch_id: bytes, index: int) -> bytes:
-    # As the server derives them: the same batch, sent again with the same id by whatever client, is the same.
+    # Matches the server's derivation, so any client that resends a batch ID produces the same item IDs.
     last = int.from_bytes(batch_id[-4:], "big") ^ index
     return batch_id[:-4] + last.to_bytes(4, "big")

@@ -1,4 +1,4 @@
-"""Carries out steps by blocking the thread that asked."""
+"""Executes steps on the calling thread."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from kindred.v1.kv_pb2_grpc import KeyValueServiceStub
 from kindred.v1.topology_pb2_grpc import TopologyServiceStub
 from kindred.v1.watch_pb2_grpc import WatchServiceStub
 
-_CANCELLED = "cancelled by the caller"
+_CANCELLED = "canceled by the caller"
 _CONNECTING_WITHIN_S = 1.0
 
 
@@ -31,13 +31,13 @@ class _Cancellable(Protocol):
 
 
 class Cancellation:
-    """Lets one thread cancel what another is waiting for::
+    """Lets one thread cancel the operations of another thread::
 
         cancellation = Cancellation()
-        patient = client.with_cancellation(cancellation)
+        cancelable = client.with_cancellation(cancellation)
 
-    `patient` raises a `KindredError` with the code CANCELLED as soon as somebody calls `cancel`. The outcome
-    of a write under way is UNKNOWN then.
+    After a call to `cancel`, operations on `cancelable` raise a `KindredError` with the code CANCELLED.
+    The outcome of an in-flight write is UNKNOWN.
     """
 
     def __init__(self) -> None:
@@ -46,7 +46,7 @@ class Cancellation:
         self._calls: set[_Cancellable] = set()
 
     def cancel(self) -> None:
-        """Cancels what is under way, and all that is begun afterwards."""
+        """Cancels all in-flight and future operations."""
         with self._lock:
             self._cancelled.set()
             calls = list(self._calls)
@@ -55,6 +55,7 @@ class Cancellation:
 
     @property
     def cancelled(self) -> bool:
+        """True if `cancel` has been called."""
         return self._cancelled.is_set()
 
     @contextmanager
@@ -71,7 +72,7 @@ class Cancellation:
 
 
 class Connections:
-    """One channel for each endpoint, opened when first needed."""
+    """One channel per endpoint, opened on first use."""
 
     def __init__(self, endpoints: Endpoints, tls: Tls | None, token: Token | None) -> None:
         self._endpoints = endpoints
@@ -88,11 +89,11 @@ class Connections:
 
     @property
     def metadata(self) -> Metadata:
-        """Of a call that is made now."""
+        """The metadata for a new call, with the current access token."""
         return call_metadata(self._token)
 
     def methods(self, endpoint: int) -> dict[str, Any]:
-        """The methods of the stubs of an endpoint, by name."""
+        """Returns the stub methods of an endpoint, by name."""
         methods = self._methods.get(endpoint)
         return methods if methods is not None else self._open(endpoint)
 
@@ -104,13 +105,13 @@ class Connections:
             self._channels.clear()
             self._methods.clear()
         for connecting in watches:
-            # gRPC's polling thread fails, aloud, if it was asked to connect a channel that is closed since.
+            # gRPC's polling thread prints an error if a channel closes while a connect request is pending.
             connecting.wait(_CONNECTING_WITHIN_S)
         for channel in channels:
             channel.close()
 
     def run(self, steps: Steps[T], cancellation: Cancellation | None) -> T:
-        """Carries out an operation."""
+        """Runs an operation to completion."""
         reply: Any = None
         while True:
             try:
@@ -121,7 +122,7 @@ class Connections:
             reply = self._carry_out(step, cancellation)
 
     def run_batch(self, batch: Batch[R], cancellation: Cancellation | None) -> Iterator[BatchItem[R]]:
-        """Makes the calls of a batch, and yields the items that each answered."""
+        """Makes the calls of a batch and yields the completed items after each call."""
         while batch.pending:
             items, failure = self._call_batch(batch, cancellation)
             failed, delay = batch.ended(failure)
@@ -134,8 +135,8 @@ class Connections:
     def _call_batch(
         self, batch: Batch[R], cancellation: Cancellation | None
     ) -> tuple[list[BatchItem[R]], Failure | None]:
-        """One call of a batch: the items that it answered, and how it failed."""
-        # All are taken before any is handed out: a deadline does not wait for whoever uses them.
+        """Makes one call of a batch. Returns the completed items and the call's failure, if any."""
+        # Read every item before yielding any, so that a slow consumer can't exceed the call's deadline.
         items: list[BatchItem[R]] = []
         request, timeout = batch.request()
         try:
@@ -156,7 +157,7 @@ class Connections:
         return items, None
 
     def run_stream(self, stream: ResumedStream[R], cancellation: Cancellation | None) -> Iterator[R]:
-        """Makes the calls of a stream, and yields what comes. Leaving it ends the call."""
+        """Yields the items of a stream, resuming it as needed. Closing the iterator cancels the call."""
         stream._start()
         while not stream._over:
             failure = None
@@ -201,7 +202,7 @@ class Connections:
         return step.function(step.argument)
 
     def _when_closed(self, error: Exception) -> Failure:
-        # A ValueError is what gRPC raises for a channel that another thread has just closed.
+        # gRPC raises ValueError if another thread has just closed the channel.
         if not self._closed:
             raise error
         return client_closed(error)
@@ -230,7 +231,7 @@ class Connections:
         return methods
 
     def _watch(self, endpoint: int, *, connect: bool = False) -> None:
-        """Watches a connection until it is ready. gRPC polls for it, so not for any longer."""
+        """Monitors a connection until it is ready, and then stops because gRPC polls for the state."""
         with self._lock:
             channel = self._channels.get(endpoint)
             if channel is None or endpoint in self._watches:

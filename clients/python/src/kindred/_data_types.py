@@ -1,4 +1,4 @@
-"""Values that merge by themselves, as steps: written once, for the blocking and the asyncio client."""
+"""CRDT operations as steps, shared by the blocking and asyncio clients."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _NOTHING = types_pb2.MergedValue()
 
 
 class _Row:
-    """What a counter in the store knows of an exact `Field`."""
+    """The client's copy of one writer's row in an exact counter."""
 
     __slots__ = ("process", "sequence", "total", "unsettled", "writer_id")
 
@@ -33,15 +33,14 @@ class _Row:
         self.writer_id = writer_id
         self.process = os.getpid()
         self.sequence = 0
-        # All that was counted for certain.
+        # The sum of all confirmed additions.
         self.total = 0
-        # Whether more may have been counted, by a call that failed. The next one that succeeds leaves its
-        # part out.
+        # True if a failed call may have been counted. The next successful call removes that call's amount.
         self.unsettled = False
 
 
 class Field:
-    """One field of a key. Takes the options of `kindred.DataTypeOptions`."""
+    """One CRDT field of a key. Accepts the options in `kindred.DataTypeOptions`."""
 
     __slots__ = (
         "_bucket",
@@ -84,7 +83,7 @@ class Field:
         return self._exact
 
     def give_up(self, amount: int) -> None:
-        """Has the next call take back what was counted for a caller who no longer waited."""
+        """Makes the next call subtract an amount that was counted after its caller was canceled."""
         self._given_up += amount
 
     def add(self, amount: int) -> Steps[int]:
@@ -94,7 +93,7 @@ class Field:
         return changed.count
 
     def _add_total(self, amount: int) -> Steps[types_pb2.MergedValue]:
-        """Sends all that this object has added so far, so nothing counts twice. One call at a time."""
+        """Sends this writer's running total, which makes retries idempotent. Calls must not overlap."""
         if self._row is not None and self._given_up and _fits(self._row.total - self._given_up):
             self._row.total -= self._given_up
             self._row.unsettled = True
@@ -102,16 +101,16 @@ class Field:
         is_new = False
         while True:
             row = self._row
-            # A forked process is another client. And a total has 64 bits, so another row goes on.
+            # Start a new row after a fork, or if the total would overflow 64 bits.
             if row is None or row.process != os.getpid() or not (row.unsettled or _fits(row.total + amount)):
                 first = yield from self._change_total(kv_pb2.RunningTotal())
                 row = self._row = _Row(first.writer_id)
-            # First, because another row could not leave out what may have been counted in this one.
+            # Confirm this row's total first, because a new row can't undo an uncertain addition here.
             settles = not _fits(row.total + amount)
             total = row.total if settles else row.total + amount
             row.sequence += 1
             asked = kv_pb2.RunningTotal(writer_id=row.writer_id, sequence=row.sequence, total=total)
-            # Also if nobody waits for the answer any more.
+            # Set the flag before the call, in case the caller is canceled while it waits.
             before, row.unsettled = row.unsettled, True
             try:
                 response = yield from self._change_total(asked)
@@ -121,7 +120,7 @@ class Field:
                 if error.reason is not Reason.WRITER_EXPIRED:
                     raise
                 self._row = None
-                # A new row could not leave out what may have been counted, so the caller has to hear of it.
+                # A new row can't undo an uncertain addition, so the caller must see the error.
                 if is_new or row.unsettled:
                     raise
                 is_new = True
@@ -150,7 +149,7 @@ class Field:
 
     def change_members(self, add: Iterable[str] = (), remove: Iterable[str] = ()) -> Steps[None]:
         change = kv_pb2.SetChange(add=map(_bytes, add), remove=map(_bytes, remove))
-        # No members are no change, as with sets of Python.
+        # An empty update does nothing, as with Python sets.
         if change.add or change.remove:
             yield from self._change(kv_pb2.Change(path=self._path, set=change))
 
@@ -174,13 +173,13 @@ class Field:
         return (yield from self._operations.change(self._bucket, self._key, [change], self._ttl, self._write))
 
     def _changed(self, change: kv_pb2.Change) -> Steps[types_pb2.MergedValue]:
-        """Makes a change, and answers the field as it is then."""
+        """Applies a change and returns the field's new value."""
         return (yield from self._shown((yield from self._change(change))))
 
     def _shown(self, response: kv_pb2.UpdateResponse) -> Steps[types_pb2.MergedValue]:
         if response.HasField("value"):
             return self._within(response.value)
-        # The key holds too much for the answer.
+        # The value was too large to include in the response.
         return (yield from self._value())
 
     def _value(self) -> Steps[types_pb2.MergedValue]:
@@ -195,7 +194,7 @@ class Field:
 
 
 class Sum(Generic[F]):
-    """What one call adds to a counter, for all who wait for `answer`."""
+    """The combined amount that one call adds to a counter. All contributors wait for `future`."""
 
     __slots__ = ("amount", "answer", "sent")
 
@@ -205,7 +204,7 @@ class Sum(Generic[F]):
         self.sent = False
 
     def take(self, amount: int) -> bool:
-        """Adds to the sum. False: it is on its way, or would be too large."""
+        """Adds to the sum. Returns False if the sum was already sent or would overflow."""
         together = self.amount + amount
         if self.sent or not _fits(together):
             return False
@@ -213,7 +212,7 @@ class Sum(Generic[F]):
         return True
 
     def take_back(self, amount: int) -> bool:
-        """Undoes `take`. False: it is too late."""
+        """Undoes `take`. Returns False if the sum was already sent or would overflow."""
         without = self.amount - amount
         if self.sent or not _fits(without):
             return False
@@ -221,13 +220,13 @@ class Sum(Generic[F]):
         return True
 
     def send(self) -> int:
-        """The amount, which stays as it is from now on."""
+        """Freezes the sum and returns its amount."""
         self.sent = True
         return self.amount
 
 
 def whole_number(number: int) -> int:
-    """The number, if a counter can hold it."""
+    """Returns the number, or raises if it isn't a signed 64-bit integer."""
     number = operator.index(number)
     if not _fits(number):
         raise InvalidRequestError(f"{number} is not between -2**63 and 2**63 - 1")
@@ -244,7 +243,7 @@ def _extreme(extreme: Extreme, value: types_pb2.MergedValue) -> int | None:
     return value.at_least if extreme == "at_least" else value.at_most
 
 
-# Members that are no UTF-8, of other clients, stay what they are.
+# Other clients can add members that aren't valid UTF-8. Surrogate escapes preserve their bytes.
 
 
 def _bytes(member: str) -> bytes:

@@ -1,4 +1,4 @@
-"""Which endpoint an attempt goes to: round robin over those that are not known to be broken."""
+"""Chooses the endpoint for each attempt, in round-robin order, skipping failed endpoints."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kindred.errors import InvalidRequestError
 
 
 class Reachability(enum.Enum):
-    """What is known of the connection to an endpoint."""
+    """The last known state of the connection to an endpoint."""
 
     CONNECTING = enum.auto()
     READY = enum.auto()
@@ -18,9 +18,9 @@ class Reachability(enum.Enum):
 
 
 class Endpoints:
-    """The endpoints of a client, by index. Those that the topology taught it come after those it was given.
+    """A client's endpoints, by index. Discovered endpoints come after the configured ones.
 
-    Thread-safe without a lock: every change is a single store or append.
+    The class is thread-safe without a lock, because every change is a single store or append.
     """
 
     def __init__(self, addresses: Iterable[str]) -> None:
@@ -29,15 +29,15 @@ class Endpoints:
             raise InvalidRequestError("a client needs at least one endpoint")
         for address in self.addresses:
             if ":" not in address:
-                raise InvalidRequestError(f'an endpoint is "host:port", not {address!r}')
+                raise InvalidRequestError(f'an endpoint must have the form "host:port", got {address!r}')
         self._given = len(self.addresses)
         self._states = [Reachability.CONNECTING] * self._given
         self._turns = itertools.count()
         self.on_unreachable: Callable[[int], None] = lambda _index: None
-        """Told when an endpoint breaks that was not known to be broken: its return has to be watched for."""
+        """Called when an endpoint becomes unreachable, so that the client can monitor it for recovery."""
 
     def index_of(self, address: str) -> int:
-        """The endpoint at an address, new if need be."""
+        """Returns the index of an address, adding the address if it is new."""
         try:
             return self.addresses.index(address)
         except ValueError:
@@ -57,11 +57,12 @@ class Endpoints:
             self.on_unreachable(index)
 
     def pick(self, homes: Sequence[int] = (), tried: Sequence[int] = ()) -> int:
-        """The endpoint for the next attempt.
+        """Returns the endpoint for the next attempt.
 
-        The first of `homes` that is not broken and not yet tried; else the next in turn, rather one that
-        works than one that is broken, and rather one that this operation has not just tried. Where all that
-        take turns are broken, because their nodes have left the cluster, say: any other that works.
+        The first choice is the first of `replicas` that is neither broken nor tried. The second is the
+        next configured endpoint in round-robin order, preferring endpoints that work and then endpoints
+        that this operation hasn't just tried. If all configured endpoints are broken, for example because
+        their nodes left the cluster, any working discovered endpoint is used.
         """
         for home in homes:
             if self._states[home] is not Reachability.BROKEN and home not in tried:

@@ -1,4 +1,4 @@
-"""One attempt that failed: what it says, and whether another may follow."""
+"""Interprets a failed attempt and determines whether it can be retried."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ _TRANSIENT = frozenset(
     }
 )
 
-# gRPC has no code of its own for a connection that breaks under a call; most are UNAVAILABLE, some are not.
-# "Internal error from Core" is what grpc.aio says when it was just writing to a stream.
+# gRPC has no dedicated code for a connection that breaks during a call. It is usually, but not always,
+# UNAVAILABLE. grpc.aio reports "Internal error from Core" if it was writing to a stream at the time.
 _BROKEN = re.compile(
     "Internal error from Core|RST_STREAM|Stream removed|GOAWAY|[Ss]ocket|[Cc]onnection|[Tt]ransport"
     "|Broken pipe|recvmsg"
@@ -43,25 +43,25 @@ _SOMETIMES_BROKEN = frozenset({grpc.StatusCode.CANCELLED, grpc.StatusCode.INTERN
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """How one attempt failed."""
+    """The failure of one attempt."""
 
     code: grpc.StatusCode
     message: str
     detail: ErrorDetail | None = None
     sent: bool = True
-    """False: certainly nothing of it has left this process."""
+    """False only if no part of the request left this process."""
     cause: BaseException | None = None
     no_connection: NoConnection | None = None
-    """Why there was no connection to put the call on."""
+    """The reason why the client couldn't connect, if that was the failure."""
     closed: bool = False
-    """The client was closed before this attempt: it was none."""
+    """True if the client was already closed, so the attempt doesn't count."""
 
     token_expired: bool = False
-    """A stream outlived the token that it was opened with."""
+    """True if a stream outlived the access token that opened it."""
 
     @property
     def broken(self) -> bool:
-        """Whether it was the connection that failed, and no node that answered."""
+        """True if the connection failed, as opposed to a node returning an error."""
         if self.detail is not None:
             return False
         if self.code is grpc.StatusCode.UNAVAILABLE:
@@ -70,7 +70,7 @@ class Failure:
 
     @property
     def transient(self) -> bool:
-        """Whether another attempt may succeed, and is safe (a write has a request id)."""
+        """True if a retry is safe and may succeed. Every write has a request ID."""
         if self.token_expired:
             return True
         if self.detail is not None:
@@ -82,31 +82,31 @@ class Failure:
 
     @property
     def maybe_applied(self) -> bool:
-        """Whether this attempt, if it was a write, may have been applied."""
+        """True if this attempt may have been applied. Only meaningful for writes."""
         if self.detail is not None:
             return self.detail.outcome is not Outcome.NOT_APPLIED
         return self.sent
 
     @property
     def retry_after(self) -> float:
-        """The least number of seconds before another attempt."""
+        """The minimum delay before the next attempt, in seconds."""
         if self.detail is None or self.detail.retry_after is None:
             return 0.0
         return self.detail.retry_after.total_seconds()
 
 
 def client_closed(cause: BaseException | None = None) -> Failure:
-    """The failure of a call that a closed client did not make."""
+    """Returns the failure for a call that wasn't made because the client is closed."""
     return Failure(grpc.StatusCode.CANCELLED, "the client is closed", sent=False, cause=cause, closed=True)
 
 
 def no_token(cause: Exception) -> Failure:
-    """The failure of a stream that was not opened, because the caller's token function raised this."""
+    """Returns the failure for a stream that wasn't opened because the token function raised `cause`."""
     return Failure(grpc.StatusCode.UNAUTHENTICATED, f"no token: {cause}", sent=False, cause=cause)
 
 
 def from_rpc_error(error: grpc.RpcError) -> Failure:
-    """The failure of a call, blocking or asyncio."""
+    """Converts an error from a blocking or asyncio gRPC call."""
     code = error.code()
     message = error.details() or ""
     detail = _detail_in(error.trailing_metadata())
@@ -115,7 +115,7 @@ def from_rpc_error(error: grpc.RpcError) -> Failure:
 
 
 def from_item_status(status: types_pb2.ItemStatus) -> Failure:
-    """The failure of one item of a batch or a pipeline."""
+    """Converts the error status of a batch item or a pipelined operation."""
     detail = error_detail(status.detail) if status.HasField("detail") else None
     return Failure(status_code(status.code), status.message, detail)
 

@@ -1,7 +1,7 @@
-"""Locks, as steps: a key that the holder has put, and keeps alive. It expires when the holder is gone.
+"""Lock operations as steps. A lock is a key with a TTL that its holder keeps renewing.
 
-No clock of another machine counts: the holder stops working `ttl` after it sent the last touch that
-succeeded. The key expires later than that, because the servers count from when that touch came.
+Safety doesn't depend on synchronized clocks. The holder stops working `ttl` after it sent the last
+successful touch. The key expires later, because the servers count from the arrival of that touch.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from kindred.errors import ClientClosedError, InvalidRequestError, KindredError,
 from kindred.v1 import types_pb2
 from kindred.values import Context, Found
 
-# A touch is sent after this part of the time that the lock still has, so that two may fail.
+# The fraction of the TTL after which the lock is renewed. This leaves time for two renewals to fail.
 _TOUCH_AFTER = 0.3
 
-# Somebody has written the key since: the lock is no longer the holder's.
+# These reasons mean that another client has written the key, so the lock is lost.
 _OVER = frozenset({Reason.CONFLICT, Reason.REQUEST_FORGOTTEN})
 
 
 @dataclass(slots=True)
 class Holding:
-    """A lock that this process has taken."""
+    """A lock that this process has acquired."""
 
     operations: Operations
     bucket: str
@@ -42,7 +42,7 @@ class Holding:
     context: Context
     token: int
     until: float
-    """Until when nobody else can have the lock, by the clock of the operations."""
+    """The time on `operations.clock` until which no other client can hold the lock."""
     released: bool = False
 
     @property
@@ -61,8 +61,8 @@ def take(
     """Waits until the lock is free and acquires it. Transient failures don't end the wait."""
     seconds = ttl.total_seconds()
     if seconds <= 0:
-        raise InvalidRequestError(f"ttl is more than 0 seconds, not {seconds}")
-    # An answer that comes when the lock has expired is of no use.
+        raise InvalidRequestError(f"ttl must be greater than 0 seconds, got {seconds}")
+    # A response that arrives after the lock has expired is useless.
     operations = _within(operations, seconds)
     holder = holder or f"{socket.gethostname()} {os.getpid()}"
     wait_until = None if wait is None else operations.clock() + wait.total_seconds()
@@ -85,12 +85,12 @@ def take(
                 raise failure
             delay = min(delay, left)
         yield Sleep(delay)
-    raise AssertionError("it waits for ever")
+    raise AssertionError("unreachable")
 
 
 @dataclass(slots=True)
 class _Acquisition:
-    """The state of one call of `take`."""
+    """The state of one call to `take`."""
 
     operations: Operations
     bucket: str
@@ -98,7 +98,7 @@ class _Acquisition:
     ttl: timedelta
     holder: str
     unresolved: KindredError | None = None
-    """The failure of a put that may have acquired the lock. Retrying with its request ID finds out."""
+    """The error from a put that may have acquired the lock. A retry with its request ID resolves it."""
 
     def attempt(self) -> Steps[Holding | CompareResult]:
         operations, bucket, name, ttl = self.operations, self.bucket, self.name, self.ttl
@@ -125,7 +125,7 @@ class _Acquisition:
 
 
 def _worth_waiting(error: KindredError, *, first_try: bool) -> bool:
-    """Whether a node restart, a leader change or an overload can cause this failure."""
+    """Returns True if a node restart, a leader change or an overload can cause this failure."""
     if isinstance(error, ClientClosedError):
         return False
     # If the first try reaches no node, the address or the TLS settings are probably wrong.
@@ -137,10 +137,10 @@ def _worth_waiting(error: KindredError, *, first_try: bool) -> bool:
 
 
 def keep(holding: Holding) -> Steps[None]:
-    """Touches the key in time, again and again. Ends when the lock is lost or released."""
+    """Renews the lock periodically. Returns when the lock is lost or released."""
     operations = holding.operations
     interval = holding.ttl.total_seconds() * _TOUCH_AFTER
-    # The lock was taken `ttl` before `until`.
+    # The lease started `ttl` before `until`.
     due = holding.until - holding.ttl.total_seconds() + interval
     while True:
         yield Sleep(max(0.0, min(due, holding.until) - operations.clock()))
@@ -158,7 +158,7 @@ def keep(holding: Holding) -> Steps[None]:
 
 
 def release(holding: Holding) -> Steps[None]:
-    """Lets others have the lock, if it is still held."""
+    """Releases the lock if this process still holds it."""
     try:
         yield from holding.operations.delete(
             holding.bucket, holding.name, context=holding.context, write=EXACT
@@ -169,7 +169,7 @@ def release(holding: Holding) -> Steps[None]:
 
 
 def _touch(holding: Holding, operations: Operations) -> Steps[bool]:
-    """Prolongs the lock. Answers False if it is lost."""
+    """Renews the lock. Returns False if it is lost."""
     sent = operations.clock()
     try:
         touched = yield from operations.touch(

@@ -1,4 +1,4 @@
-"""Why an endpoint could not be reached, for people: gRPC passes on the words of BoringSSL and the system."""
+"""Translates the BoringSSL and operating system errors that gRPC reports into readable messages."""
 
 from __future__ import annotations
 
@@ -6,21 +6,21 @@ import re
 from dataclasses import dataclass
 from datetime import datetime, timezone
 
-# gRPC says this where it found no connection to put the call on: not a byte of it was sent.
+# gRPC reports these errors when it has no connection for a call, so no part of the request was sent.
 _NEVER_SENT = re.compile("failed to connect to all addresses|empty address list|DNS resolution failed")
 
 _CERTIFICATE = "the certificate of the node"
 
-# What a person has to put right.
+# Configuration errors that an operator must fix.
 _MISTAKES = (
     (
         "WRONG_VERSION_NUMBER|HTTP_REQUEST|PACKET_LENGTH_TOO_LONG",
-        "the port speaks plain text, and not TLS: leave tls out, or set up TLS on the node",
+        "the port speaks plain text, and not TLS: omit the tls option, or enable TLS on the node",
     ),
     (
         "unable to get (local )?issuer certificate|unable to verify the first certificate"
         "|self.signed certificate|certificate signature failure",
-        f"{_CERTIFICATE} is signed by an authority that is not trusted here: give that of its cluster as ca",
+        f"{_CERTIFICATE} is signed by an authority that is not trusted here: set ca to the cluster's CA",
     ),
     ("certificate has expired", f"{_CERTIFICATE} has expired, or its authority has"),
     (
@@ -29,42 +29,43 @@ _MISTAKES = (
     ),
     (
         "Hostname Verification Check failed",
-        f"{_CERTIFICATE} is for another host: connect to one that it names",
+        f"{_CERTIFICATE} is for another host: connect to a host that the certificate lists",
     ),
     (
         "unsupported certificate purpose",
-        f"{_CERTIFICATE} was made for another use, such as that of a client",
+        f"{_CERTIFICATE} was made for another use, such as client authentication",
     ),
 )
 _OTHERS = (
     ("Connection refused", "connection refused"),
-    ("DNS resolution failed", "its name cannot be resolved"),
+    ("DNS resolution failed", "the host name cannot be resolved"),
 )
 _OF_TIME = re.compile("expired|not yet valid")
-# What gRPC puts before the words that say something.
+# The boilerplate that gRPC puts before the actual cause.
 _PREAMBLE = re.compile(r"^failed to connect to all addresses; last error: (\w+: )?(ipv[46]:\S+: )?")
 
 
 @dataclass(frozen=True, slots=True)
 class NoConnection:
-    """Why there is none."""
+    """The reason why an endpoint is unreachable."""
 
     text: str
     mistake: bool = False
-    """It stays so until somebody changes a certificate, a clock or the settings of the client."""
+    """True if the failure persists until an operator fixes a certificate, a clock or the client's settings.
+    """
 
     def message(self, endpoint: str) -> str:
         return f"no connection to {endpoint}: {self.text}"
 
 
 def no_connection(details: str) -> NoConnection | None:
-    """Reads what gRPC says of an unavailable endpoint. None: there was a connection."""
+    """Parses the details of an UNAVAILABLE error. Returns None if the client did have a connection."""
     if _NEVER_SENT.search(details) is None:
         return None
     for words, text in _MISTAKES:
         if re.search(words, details):
             clock = f"{datetime.now(timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
-            more = f" (the clock here says {clock})" if _OF_TIME.search(words) else ""
+            more = f" (the local clock reads {clock})" if _OF_TIME.search(words) else ""
             return NoConnection(text + more, mistake=True)
     for words, text in _OTHERS:
         if words in details:

@@ -1,4 +1,4 @@
-"""The operations on one key, as steps: written once, for the blocking and the asyncio client."""
+"""Single-key operations as steps, shared by the blocking and asyncio clients."""
 
 from __future__ import annotations
 
@@ -31,15 +31,15 @@ from kindred.options import (
 from kindred.v1 import kv_pb2, topology_pb2, types_pb2
 from kindred.values import Context, GetResult, PutResult, TouchResult, ValueLike, WriteOutcome
 
-# How linearizable buckets write, whatever the client's other writes do.
+# The write options for linearizable buckets. They override the client's defaults.
 EXACT = WriteOptions(Consistency.LINEARIZABLE, Handoff.STRICT, Durability.SYNC_QUORUM)
 
-# Learning the placement is worth this long at most; without it operations go round robin.
+# The time limit for fetching a placement. Without a placement, operations use round-robin routing.
 _PLACEMENT_TIMEOUT_S = 1.0
 
 
 class Operations:
-    """Operations on keys, with retries. Time and chance are arguments."""
+    """Key operations with retries. The clock and the source of randomness are injected."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class Operations:
         self.chance = chance
 
     def with_settings(self, settings: Settings) -> Operations:
-        """The same with other settings; what is known of endpoints is shared."""
+        """Returns a copy that has different settings and shares the endpoint state."""
         return Operations(settings, self.endpoints, self.placements, self.clock, self.chance)
 
     def get(self, bucket: str, key: str | bytes, read: ReadOptions | None = None) -> Steps[GetResult]:
@@ -148,7 +148,7 @@ class Operations:
         )
         if response.applied:
             return _wire.put_result(response)
-        # Of a revision the server knows for certain whether an earlier attempt was applied.
+        # With a revision condition, the server knows for certain whether an earlier attempt was applied.
         certain = request.condition.HasField("revision")
         outcome = Outcome.NOT_APPLIED if certain else attempts.outcome
         try:
@@ -182,7 +182,7 @@ class Operations:
         ttl: timedelta | None,
         write: WriteOptions | None,
     ) -> Steps[kv_pb2.UpdateResponse]:
-        """Changes a value that merges by itself."""
+        """Applies changes to a CRDT."""
         request = self.requests.update(bucket, key, changes, ttl, write)
         response: kv_pb2.UpdateResponse = yield from self._unary(
             "Update", request, bucket, request.key.key, request.options.request_id
@@ -192,10 +192,10 @@ class Operations:
         return response
 
     def merged(self, bucket: str, key: str | bytes, read: ReadOptions | None) -> Steps[types_pb2.MergedValue]:
-        """Reads a value that merges by itself."""
+        """Reads a CRDT."""
         options = read or self.settings.read
         if options is not None:
-            # Without its data a counter would be 0.
+            # With omit_data, a counter would read as 0.
             options = replace(options, omit_data=False)
         request = self.requests.get(bucket, key, options)
         response: kv_pb2.GetResponse = yield from self._unary("Get", request, bucket, request.key.key)
@@ -213,7 +213,7 @@ class Operations:
         return _wire.write_outcome(response)
 
     def homes(self, bucket: str, key: str | bytes) -> Steps[list[str]]:
-        """The ids of the nodes that direct routing prefers for a key. Empty: it is off, or knows nothing."""
+        """Returns the IDs of a key's replicas, or [] if routing is off or the placement is unknown."""
         if self.placements is None:
             return []
         if self.placements.ask(bucket, self.clock()):
@@ -247,7 +247,7 @@ class Operations:
             if reply.broken:
                 self.endpoints.broke(endpoint)
             if attempts is None:
-                # Made when one has failed, which is rare.
+                # Created lazily, because most operations succeed on the first attempt.
                 attempts = Attempts(
                     settings.attempts, deadline, write=bool(request_id), request_id=request_id
                 )
@@ -256,13 +256,13 @@ class Operations:
                 raise attempts.error()
             tried.append(endpoint)
             if isinstance(request, kv_pb2.UpdateRequest) or attempts.outcome is Outcome.UNKNOWN:
-                # The next node looks for the first attempt before it writes.
+                # This flag makes the next node check for an earlier attempt before it writes.
                 request.options.retry = True
             yield Sleep(delay)
             now = self.clock()
 
     def learn_placement(self, bucket: str, timeout: float = _PLACEMENT_TIMEOUT_S) -> Steps[None]:
-        """Asks a node for the placement of a bucket. Without an answer all stays as it is."""
+        """Fetches the placement of a bucket. Keeps the cached placement if the request fails."""
         request = topology_pb2.GetPlacementRequest(bucket=_wire.bucket_name(bucket))
         reply = yield Call("GetPlacement", request, self.endpoints.pick(), timeout)
         if self.placements is not None and not isinstance(reply, Failure):

@@ -1,8 +1,8 @@
-"""Many operations in flight over streams: what goes into the next message, and what becomes of each.
+"""Combines pipelined operations into messages and tracks their results.
 
-A pipeline has a lane for each endpoint it uses: a stream, what waits to be written to it, and what was
-written and has no answer yet. Nothing here waits or sends; the pipelines of the two clients do, and they
-hold a lock around every call where threads are about.
+A pipeline has one stream per endpoint, each with its queued and in-flight operations. This module performs
+no I/O and never waits. `Pipeline` and `AsyncPipeline` drive it, and `Pipeline` holds a lock around every
+call.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ from kindred.v1 import kv_pb2
 IN_FLIGHT = 1_024
 GROUP_OPERATIONS_MAX = 1_000
 GROUP_BYTES_MAX = 1024 * 1024
-# The server takes no larger message, and would end the stream with all that is on it.
+# The server rejects larger messages by closing the stream, which would fail all of its operations.
 OPERATION_BYTES_MAX = 4 * 1024 * 1024
-# How often operations are looked through for those whose time is over.
+# The interval between checks for operations that have timed out.
 TICK_S = 0.1
-# The server gives up a little before the deadline, and its answer says more than silence does.
+# A grace period after the deadline. The server times out slightly earlier and returns a more useful error.
 _OVERDUE_S = 0.02
 
 S = TypeVar("S")
 
 
 class Pipelined(Generic[S]):
-    """One operation on its way. `sink` is where its result goes, a future of whatever kind."""
+    """A pending operation. `sink` is the blocking or asyncio future that receives its result."""
 
     __slots__ = ("attempts", "bucket", "key", "message", "result_of", "sink", "size", "tried")
 
@@ -61,7 +61,7 @@ class Pipelined(Generic[S]):
 
 
 class Settled(Generic[S]):
-    """An operation that is over: `error`, or else `result`."""
+    """A completed operation, with either an `error` or a `result`."""
 
     __slots__ = ("error", "result", "sink")
 
@@ -72,7 +72,7 @@ class Settled(Generic[S]):
 
 
 class Lane(Generic[S]):
-    """A stream to one endpoint, or one that is to be opened."""
+    """A stream to one endpoint. It may not have been opened yet."""
 
     __slots__ = ("cancel", "endpoint", "in_flight", "is_outdated", "open", "waiting")
 
@@ -80,9 +80,9 @@ class Lane(Generic[S]):
         self.endpoint = endpoint
         self.open = True
         self.is_outdated: Callable[[], bool] = lambda: False
-        """Whether the client has another token by now than the stream was opened with."""
+        """Returns True if the client's access token has changed since the stream was opened."""
         self.cancel: Callable[[], object] = lambda: None
-        """Ends the stream, once there is one."""
+        """Cancels the stream. Does nothing until the stream is opened."""
         self.waiting: deque[Pipelined[S]] = deque()
         self.in_flight: dict[int, Pipelined[S]] = {}
 
@@ -104,18 +104,18 @@ def touch_result(result: kv_pb2.OperationResult) -> Any:
 
 
 class PipelineCore(Generic[S]):
-    """The operations of one pipeline."""
+    """The state of one pipeline."""
 
     def __init__(self, operations: Operations) -> None:
         self._operations = operations
         self._endpoints = operations.endpoints
         self._lanes: dict[int, Lane[S]] = {}
         self._leaving: set[Lane[S]] = set()
-        """Lanes with an earlier token. They end when what they were sent is answered."""
+        """Streams with an outdated token. Each one ends when its in-flight operations complete."""
         self._ids = itertools.count(1)
         self._later: list[tuple[float, int, Pipelined[S]]] = []
         self.outstanding = 0
-        """How many operations have no result yet."""
+        """The number of operations that have no result yet."""
 
     def submit(
         self,
@@ -124,7 +124,7 @@ class PipelineCore(Generic[S]):
         result_of: Callable[[kv_pb2.OperationResult], Any],
         sink: S,
     ) -> tuple[Lane[S], bool]:
-        """Takes an operation. Answers its lane, and whether that is new: then its stream is to be opened."""
+        """Queues an operation. Returns its stream, and True if the caller must open that stream."""
         settings = self._operations.settings
         write = not isinstance(request, kv_pb2.GetRequest)
         request_id = b"" if isinstance(request, kv_pb2.GetRequest) else request.options.request_id
@@ -135,13 +135,13 @@ class PipelineCore(Generic[S]):
         )
         if pipelined.size > OPERATION_BYTES_MAX:
             raise InvalidRequestError(
-                f"an operation has at most {OPERATION_BYTES_MAX:,} bytes, not {pipelined.size:,}"
+                f"an operation must be at most {OPERATION_BYTES_MAX:,} bytes, got {pipelined.size:,}"
             )
         self.outstanding += 1
         return self._assign(pipelined)
 
     def next_group(self, lane: Lane[S]) -> kv_pb2.PipelineRequest | None:
-        """The next message for a lane: all that waits, within the limits. None: nothing does."""
+        """Returns a message with as many queued operations as fit, or None if the queue is empty."""
         waiting = lane.waiting
         if not waiting:
             return None
@@ -164,11 +164,11 @@ class PipelineCore(Generic[S]):
         return kv_pb2.PipelineRequest(operations=group)
 
     def answered(self, lane: Lane[S], response: kv_pb2.PipelineResponse) -> list[Settled[S]]:
-        """Takes a message of a lane's stream."""
+        """Handles a response message and returns the operations that it completes."""
         placements = self._operations.placements
         settled: list[Settled[S]] = []
         for result in response.results:
-            # Unknown ids are of operations whose time was over before.
+            # An unknown ID belongs to an operation that has already timed out.
             pipelined = lane.in_flight.pop(result.id, None)
             if pipelined is None:
                 continue
@@ -191,13 +191,13 @@ class PipelineCore(Generic[S]):
         return settled
 
     def ended(self, lane: Lane[S], failure: Failure | None) -> list[Settled[S]]:
-        """Takes the end of a lane's stream; None: in good order. What had no answer is tried elsewhere."""
+        """Handles the end of a stream and retries its operations. `failure` is None for a clean end."""
         lane.open = False
         self._leaving.discard(lane)
         if self._lanes.get(lane.endpoint) is lane:
             del self._lanes[lane.endpoint]
         if failure is None:
-            failure = Failure(grpc.StatusCode.UNAVAILABLE, "the stream ended without an answer")
+            failure = Failure(grpc.StatusCode.UNAVAILABLE, "the stream ended without a response")
         elif failure.broken:
             self._endpoints.broke(lane.endpoint)
         settled: list[Settled[S]] = []
@@ -212,7 +212,7 @@ class PipelineCore(Generic[S]):
         return settled
 
     def tick(self) -> tuple[list[Settled[S]], list[tuple[Lane[S], bool]]]:
-        """Gives up what is overdue, and assigns what waited for another attempt, as `submit` does."""
+        """Fails overdue operations and assigns the retries that are due to streams, as `submit` does."""
         now = self._operations.clock()
         settled: list[Settled[S]] = []
         for lane in [*self._lanes.values(), *self._leaving]:
@@ -232,23 +232,23 @@ class PipelineCore(Generic[S]):
         return settled, assigned
 
     def cancel(self) -> None:
-        """Ends all streams, also those whose server has nothing more to say and does not end them."""
+        """Cancels all streams, including any that an unresponsive server keeps open."""
         for lane in [*self._lanes.values(), *self._leaving]:
             lane.cancel()
 
     @property
     def delayed(self) -> bool:
-        """Whether operations wait for another attempt."""
+        """True if any operations are waiting to be retried."""
         return bool(self._later)
 
     def until_tick(self) -> float:
-        """In how many seconds `tick` has something to do, at most."""
+        """Returns the maximum time to wait before the next call to `tick`, in seconds."""
         if not self._later:
             return TICK_S
         return min(TICK_S, max(0.0, self._later[0][0] - self._operations.clock()))
 
     def placement_wanted(self, bucket: str) -> bool:
-        """Whether the placement of a bucket should be learnt now. The pipeline does not wait for it."""
+        """Returns True if the caller should fetch the bucket's placement in the background."""
         placements = self._operations.placements
         return placements is not None and placements.ask(bucket, self._operations.clock())
 
@@ -264,7 +264,7 @@ class PipelineCore(Generic[S]):
         return lane, new
 
     def _leave(self, lane: Lane[S]) -> None:
-        """Gives a lane nothing more."""
+        """Stops assigning operations to a stream."""
         lane.open = False
         if self._lanes.get(lane.endpoint) is lane:
             del self._lanes[lane.endpoint]
@@ -290,9 +290,9 @@ def _is_outdated(lane: Lane[S]) -> bool:
     try:
         return lane.is_outdated()
     except Exception:
-        # The caller's token function failed. The next stream asks it again, and tells if there is no token.
+        # The token function raised. The next stream calls it again and reports the error if it persists.
         return True
 
 
 def _overdue(*, sent: bool) -> Failure:
-    return Failure(grpc.StatusCode.DEADLINE_EXCEEDED, "no answer in time", sent=sent)
+    return Failure(grpc.StatusCode.DEADLINE_EXCEEDED, "timed out waiting for a response", sent=sent)

@@ -1,4 +1,4 @@
-"""Where keys live, computed here: what lets a client send each key straight to one of its replicas."""
+"""Computes the replicas of a key, so that the client can send requests straight to them."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ _REFRESH_S = 1.0
 
 
 def token_of(bucket: str, key: bytes) -> int:
-    """The place of a key on the ring: the same on every node and in every client, for ever."""
+    """Returns a key's position on the hash ring. Every node and client must always compute the same value."""
     _, group = split_place(bucket)
-    # Keys of one group live together.
+    # All keys of a group hash to the same position.
     name = group.encode()
     rest = b"\1" + bytes([len(name) & 0xFF]) + name if group else b"\0" + key
     return xxhash.xxh64_intdigest(bucket_name(bucket).encode() + rest, seed=0)
 
 
 class Placement:
-    """The homes of every partition of one bucket, under one layout of the cluster."""
+    """The replicas of every partition of one bucket, for one version of the cluster map."""
 
     __slots__ = ("_addresses", "_homes", "_replication", "_shift", "epoch", "node_ids")
 
@@ -37,11 +37,11 @@ class Placement:
         self._shift = _TOKEN_BITS - response.partition_bits
 
     def homes(self, token: int) -> list[int]:
-        """The endpoints of the key's replicas, in preference order."""
+        """Returns the endpoints of the key's replicas, in preference order."""
         return [self._addresses[node] for node in self._nodes(token)]
 
     def home_ids(self, token: int) -> list[str]:
-        """The names of the same nodes."""
+        """Returns the node IDs of the key's replicas, in preference order."""
         return [self.node_ids[node] for node in self._nodes(token)]
 
     def _nodes(self, token: int) -> list[int]:
@@ -50,7 +50,7 @@ class Placement:
 
 
 class Placements:
-    """What is known of each bucket's placement, and when to ask anew: at most once a second."""
+    """A cache of bucket placements. Each entry is refreshed at most once per second."""
 
     def __init__(self, index_of: Callable[[str], int]) -> None:
         self._index_of = index_of
@@ -67,7 +67,7 @@ class Placements:
         return placement.home_ids(token_of(bucket, key)) if placement else []
 
     def ask(self, bucket: str, now: float) -> bool:
-        """Whether the caller should ask for the bucket's placement now. If so, nobody else should."""
+        """Returns True if the caller should fetch the placement, and holds off other callers if so."""
         bucket = bucket_name(bucket)
         if bucket in self._placements and bucket not in self._stale:
             return False
@@ -78,13 +78,13 @@ class Placements:
         return True
 
     def learn(self, bucket: str, response: topology_pb2.GetPlacementResponse) -> None:
-        # A way of hashing that this client does not know: it goes on without.
+        # If the hash function is unknown, the client continues without direct routing.
         if response.hash == HASH:
             self._placements[bucket_name(bucket)] = Placement(response, self._index_of)
             self._stale.discard(bucket_name(bucket))
 
     def saw(self, bucket: str, epoch: int) -> None:
-        """Takes note of the layout that an answer came from."""
+        """Marks the placement as stale if a response came from a different map version."""
         placement = self._placements.get(bucket_name(bucket))
         if placement is not None and epoch not in (0, placement.epoch):
             self._stale.add(bucket_name(bucket))

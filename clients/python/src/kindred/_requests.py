@@ -1,4 +1,4 @@
-"""The messages that operations send, with the defaults of the client filled in."""
+"""Builds request messages and applies the client's defaults."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from kindred.values import Context, ValueLike
 
 
 class Requests:
-    """Makes messages. Each write gets a request id, unless its caller gave one."""
+    """Builds request messages. Each write gets a new request ID unless the caller provides one."""
 
     def __init__(self, settings: Settings) -> None:
         self._read = settings.read
@@ -92,7 +92,7 @@ class Requests:
         ttl: timedelta | None,
         write: WriteOptions | None,
     ) -> kv_pb2.UpdateRequest:
-        # With the request id of another change it would not count.
+        # Always use a new request ID. The server would drop a change that reuses another change's ID.
         options = replace(write or self._write, request_id=None)
         return kv_pb2.UpdateRequest(
             key=_wire.key_message(bucket, _wire.key_bytes(key)),

@@ -1,4 +1,4 @@
-"""What a session remembers: the last context of each key, so that it reads nothing older."""
+"""Tracks the latest context of each key in a session, so that reads never return an older state."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from kindred.values import Context, GetResult, PutResult, UpdateResult, Value, V
 SESSION_KEYS_MAX = 10_000
 
 SessionKey: TypeAlias = tuple[str, str, bytes]
-"""Bucket, group and key."""
+"""The bucket, group and key."""
 
 
 def session_key(bucket: str, key: str | bytes) -> SessionKey:
@@ -28,11 +28,11 @@ def session_key(bucket: str, key: str | bytes) -> SessionKey:
 
 
 class SessionOperations:
-    """Operations that go on from what the session has seen. Those on one key must not overlap."""
+    """Operations that use the session's contexts. Operations on the same key must not overlap."""
 
     def __init__(self, operations: Operations, keys_max: int) -> None:
         if keys_max < 1:
-            raise InvalidRequestError(f"a session remembers at least 1 key, not {keys_max}")
+            raise InvalidRequestError(f"keys_max must be at least 1, got {keys_max}")
         self._operations = operations
         self._keys_max = keys_max
         self._contexts: OrderedDict[SessionKey, Context] = OrderedDict()
@@ -104,7 +104,7 @@ class SessionOperations:
                 write=write,
             )
         except ConflictError as error:
-            # The versions have been seen, and the write may be among them.
+            # The session has seen these versions, which may include its own write.
             self._remember(name, error.context)
             raise
         self._remember(name, result.context)

@@ -1,4 +1,4 @@
-"""What a client was told when it was made."""
+"""The client's settings and gRPC channel options."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from kindred.errors import InvalidRequestError
 from kindred.options import ReadOptions, Tls, WriteOptions
 from kindred.resolvers import Resolver
 
-# A record may be 8 MiB, and an answer a little more than its record.
+# A record can be up to 8 MiB, and a response is slightly larger than its record.
 _RECEIVE_BYTES_MAX = 16 * 1024 * 1024
 
 Token = str | Callable[[], str]
 Metadata = tuple[tuple[str, str], ...] | None
 
 CHANNEL_OPTIONS: tuple[tuple[str, int], ...] = (
-    # This client knows what is safe to retry; gRPC does not.
+    # Only this client knows which requests are safe to retry.
     ("grpc.enable_retries", 0),
     ("grpc.max_receive_message_length", _RECEIVE_BYTES_MAX),
-    # A connection that says nothing is found dead within 15 seconds of a call.
+    # Detect an unresponsive connection within 15 seconds during a call.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
     # Current versions of gRPC core use this timeout for keepalive pings. Its default is 60 seconds.
@@ -30,14 +30,14 @@ CHANNEL_OPTIONS: tuple[tuple[str, int], ...] = (
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.min_reconnect_backoff_ms", 2_000),
     ("grpc.max_reconnect_backoff_ms", 2_000),
-    # Each client has connections of its own, and none of another's backoff.
+    # Don't share connections or reconnect backoff with other clients.
     ("grpc.use_local_subchannel_pool", 1),
 )
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The parts of it that operations go by. Times are in seconds."""
+    """The settings that apply to operations. Times are in seconds."""
 
     timeout: float = 5.0
     attempts: int = 4
@@ -48,11 +48,11 @@ class Settings:
 
     def __post_init__(self) -> None:
         if not self.timeout > 0:
-            raise InvalidRequestError(f"timeout is more than 0 seconds, not {self.timeout}")
+            raise InvalidRequestError(f"timeout must be greater than 0 seconds, got {self.timeout}")
         if self.attempts < 1:
-            raise InvalidRequestError(f"attempts is at least 1, not {self.attempts}")
+            raise InvalidRequestError(f"attempts must be at least 1, got {self.attempts}")
         if self.update_attempts is not None and self.update_attempts < 1:
-            raise InvalidRequestError(f"update_attempts is at least 1, not {self.update_attempts}")
+            raise InvalidRequestError(f"update_attempts must be at least 1, got {self.update_attempts}")
 
 
 def channel_credentials(tls: Tls) -> grpc.ChannelCredentials:

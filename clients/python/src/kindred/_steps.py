@@ -1,7 +1,6 @@
-"""What operations ask of the world. They are generators that yield steps; a client carries them out.
+"""Steps describe I/O. An operation is a generator that yields steps, and a client executes them.
 
-The blocking client and the asyncio client run the very same operations. What differs between them is only
-how a step is carried out, which is all that the two have of their own.
+The blocking and asyncio clients run the same operations and differ only in how they execute a step.
 """
 
 from __future__ import annotations
@@ -17,10 +16,10 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class Call:
-    """Make a unary call. Sent back: the response, or a `Failure`."""
+    """Makes a unary call. The generator receives the response or a `Failure`."""
 
     method: str
-    """The name of the method in its stub."""
+    """The name of the stub method."""
     request: Message
     endpoint: int
     timeout: float
@@ -28,14 +27,14 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class Sleep:
-    """Wait so many seconds. Sent back: nothing."""
+    """Waits for `seconds`. The generator receives None."""
 
     seconds: float
 
 
 @dataclass(frozen=True, slots=True)
 class Apply:
-    """Call a function of the user (with asyncio, perhaps a coroutine function). Sent back: its result."""
+    """Calls a user's function, which can be async in `AsyncClient`. The generator receives its result."""
 
     function: Callable[..., Any]
     argument: Any
@@ -44,4 +43,4 @@ class Apply:
 Step: TypeAlias = Call | Sleep | Apply
 
 Steps: TypeAlias = Generator[Step, Any, T]
-"""An operation that returns T in the end."""
+"""An operation that returns T."""

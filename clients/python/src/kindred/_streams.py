@@ -1,4 +1,4 @@
-"""A stream of the server that goes on where it broke off, through another node if there is one."""
+"""Resumes an interrupted server stream, on another node if one is available."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ R = TypeVar("R")
 
 
 class ResumedStream(ABC, Generic[R]):
-    """The items of one call after another.
+    """A sequence of items that can span several streaming calls.
 
-    Use: `_start` each loop. Until it is `_over`, make the call that `_begin` gives at `_endpoint`. Tell each
-    message to `_items`, and to `_used` when somebody has used them. Tell the end of the call to `_ended`,
-    which says how long to wait before the next.
+    Call `_start` at the beginning of each loop. Until `_over` is true, send the request from `_begin` to
+    `_endpoint`. Pass each message to `_items`, and then to `_used` after the caller has consumed those
+    items. When the call ends, call `_ended`, which returns the delay before the next call.
     """
 
     _method: str
-    """The name of the method in its stub."""
+    """The name of the stub method."""
 
     def __init__(self, operations: Operations, request: Any) -> None:
         self._operations = operations
@@ -44,14 +44,14 @@ class ResumedStream(ABC, Generic[R]):
 
     @property
     def resume_token(self) -> str:
-        """Goes on behind what the loop is done with, in another one and through any node.
+        """A token that resumes after the items that the loop has consumed. It works on any node.
 
-        The last items may come again, because the server sends one token for many.
+        The last few items may be delivered again, because the server sends one token per message.
         """
         return base64.urlsafe_b64encode(self._request.resume_token).decode().rstrip("=")
 
     def _start(self) -> None:
-        """A loop begins, which has all the time, however the one before ended."""
+        """Resets the retry state, so that a new loop gets the full timeout."""
         self._attempts = None
         self._tried = []
 
@@ -72,7 +72,7 @@ class ResumedStream(ABC, Generic[R]):
         self._request.resume_token = message.resume_token
 
     def _ended(self, failure: Failure | None) -> float:
-        """Raises if the failure would come again, or nothing has come for as long as `timeout` allows."""
+        """Returns the delay before resuming. Raises on a permanent failure or when `timeout` elapses."""
         operations = self._operations
         failure = failure or Failure(grpc.StatusCode.UNAVAILABLE, "the server ended the stream")
         # A node ends a stream when its token expires. If the stream has delivered a message, the token was
@@ -96,7 +96,7 @@ class ResumedStream(ABC, Generic[R]):
 def key_range(bucket: str, bounds: RangeOptions) -> types_pb2.KeyRange:
     prefix, start, end = bounds.get("prefix", b""), bounds.get("start", b""), bounds.get("end", b"")
     key = _wire.key_bytes
-    # An empty group stands for the keys without one. Others would come without the name of their group.
+    # An empty group selects only ungrouped keys. Grouped keys would be returned without their group's name.
     name, group = _wire.split_place(bucket)
     return types_pb2.KeyRange(
         bucket=name, group=group.encode(), prefix=key(prefix), start=key(start), end=key(end)
@@ -109,4 +109,4 @@ def token_bytes(text: str | None) -> bytes:
     try:
         return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
     except ValueError as error:
-        raise InvalidRequestError(f"resume_token is no token of a scan or a watch: {text!r}") from error
+        raise InvalidRequestError(f"invalid resume_token for a scan or watch: {text!r}") from error

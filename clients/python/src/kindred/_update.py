@@ -1,4 +1,4 @@
-"""Read, change, write, and do it again when the race was lost: the loop that never loses an update."""
+"""The read-modify-write loop of `update`, which retries when it loses a race."""
 
 from __future__ import annotations
 
@@ -32,26 +32,26 @@ from kindred.values import (
 
 
 class Verdict(enum.Enum):
-    """What a function given to `update` may answer other than a new value."""
+    """The results that an `update` function can return instead of a new value."""
 
     KEEP = enum.auto()
     DELETE = enum.auto()
 
 
 KEEP: Final = Verdict.KEEP
-"""Leave the key as it is: nothing is written."""
+"""Leaves the key unchanged and writes nothing."""
 DELETE: Final = Verdict.DELETE
-"""Delete the key."""
+"""Deletes the key."""
 
 Change: TypeAlias = Callable[[Value | None], ValueLike | Verdict]
-"""Makes the new value of the current one; None: there is none. May be called several times."""
+"""Computes the new value from the current one, which is None if absent. May be called more than once."""
 
-# The write was certainly not applied, because somebody else was faster: reading again may help.
+# The write wasn't applied because another client wrote first, so a retry with a new read may succeed.
 _LOST_RACE = frozenset(
     {Reason.TOO_MANY_SIBLINGS, Reason.CONFLICT, Reason.KEY_EXISTS, Reason.CONTEXT_NOT_REACHED}
 )
 
-# A clock may stand still during a round that is quick.
+# A fast attempt can finish before the clock advances.
 _ROUND_MIN_S = 0.001
 
 
@@ -68,14 +68,14 @@ def update(
     read: ReadOptions | None = None,
     write: WriteOptions | None = None,
 ) -> Steps[UpdateResult]:
-    """Changes what is stored. `change` is called again only if its write was certainly not applied."""
+    """Updates a key. Calls `change` again only if the previous write definitely wasn't applied."""
     settings = operations.settings
     races = _Races(operations)
     resolver = resolver or settings.resolvers.get(_wire.bucket_name(bucket))
     read = read or ReadOptions(consistency=Consistency.QUORUM)
     if read.on_conflict is OnConflict.PICK_LATEST or read.omit_data:
-        # The context covers what such a read leaves out: the write would supersede what nobody has seen.
-        raise InvalidRequestError("update reads all versions with their data: no PICK_LATEST, no omit_data")
+        # The context also covers what such a read omits, so the write would replace unseen data.
+        raise InvalidRequestError("update must read all versions and data: omit PICK_LATEST and omit_data")
     for _ in _rounds(settings.update_attempts):
         races.begin_round()
         seen = yield from operations.get(bucket, key, read)
@@ -107,7 +107,7 @@ def update(
             return UpdateResult(value, stored.context, stored.versions_held)
         return (yield from _settle(operations, bucket, key, resolver, read, write, value, stored, races))
     raise ConflictError(
-        f"others wrote first, {races.lost} times",
+        f"other clients wrote first {races.lost} times",
         versions=tuple(versions_of(seen)),
         context=seen.context,
     ) from lost
@@ -124,19 +124,19 @@ def _settle(
     stored: PutResult,
     races: _Races,
 ) -> Steps[UpdateResult]:
-    """The write is stored. If it raced with others, resolves until one version is left.
+    """Merges any siblings of the stored write until one version is left.
 
-    An update returns as soon as another writer has seen its version, because that writer merges next. So some
-    update always finishes, and the last one leaves one version.
+    An update returns as soon as another writer has seen its version, because that writer merges next. As a
+    result, some update always finishes, and the last one leaves a single version.
     """
-    # A request id given by the caller belongs to the first write.
+    # The caller's request ID applies only to the first write.
     write = replace(write, request_id=None) if write else None
     result = UpdateResult(value, stored.context, stored.versions_held)
     seen: GetResult | None = None
     context = stored.context
     failed: Exception | None = None
     for _ in _rounds(operations.settings.update_attempts):
-        # The pause lets one of the updates that raced each other resolve for all of them.
+        # The pause lets one of the concurrent updates merge the siblings for all of them.
         if result.versions_held <= 1 or not (yield from races.pause()):
             return result
         races.begin_round()
@@ -150,7 +150,7 @@ def _settle(
                 return result
             stored = yield from _store(operations, bucket, key, value, context, keep_expiry=True, write=write)
         except Exception as error:
-            # Of the resolver, too: whatever it is, the write of this update is stored.
+            # This includes resolver errors. The caller must always learn that the write is stored.
             if isinstance(error, KindredError):
                 if _lost_race(error):
                     failed = error
@@ -164,7 +164,7 @@ def _settle(
     if result.versions_held <= 1:
         return result
     raise ConflictError(
-        "the write is applied, and raced with others; they could not be resolved",
+        "the write was applied, but its siblings could not be resolved",
         versions=tuple(versions_of(seen)) if seen else (),
         context=context,
         applied=True,
@@ -172,7 +172,7 @@ def _settle(
 
 
 class _Races:
-    """The races that one update has lost, and the time that it has left."""
+    """The backoff state of one update: the number of lost races and the deadline."""
 
     def __init__(self, operations: Operations) -> None:
         self.lost = 0
@@ -181,14 +181,14 @@ class _Races:
         self._deadline = self._round_began + operations.settings.timeout
 
     def begin_round(self) -> None:
-        """Another read and write begin."""
+        """Records the start of a read-modify-write attempt."""
         self._round_began = self._operations.clock()
 
     def pause(self) -> Steps[bool]:
-        """Waits a random time, longer after each race, so that writers that raced do not meet again.
+        """Waits for a random, exponentially growing delay. Returns False if there is no time left.
 
-        Writers race when one begins while another reads and writes, so the range that the time is drawn from
-        begins with how long this round took. Answers False if there is no time left.
+        Writers race when one starts during another's read and write, so the backoff starts at the duration
+        of the last attempt.
         """
         now = self._operations.clock()
         round_took = max(now - self._round_began, _ROUND_MIN_S)
@@ -212,7 +212,7 @@ def _resolved(seen: GetResult, resolver: Resolver | None) -> Value | None:
         case Conflict(versions, context):
             if resolver is None:
                 raise ConflictError(
-                    f"{len(versions)} versions raced, and there is no resolver",
+                    f"the key has {len(versions)} siblings, but no resolver is configured",
                     versions=versions,
                     context=context,
                 )

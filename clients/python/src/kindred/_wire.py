@@ -1,4 +1,4 @@
-"""From this package's types to messages of kindred.v1, and back."""
+"""Converts between this package's types and kindred.v1 messages."""
 
 from __future__ import annotations
 
@@ -57,17 +57,17 @@ def key_bytes(key: str | bytes) -> bytes:
 
 
 def split_place(place: str) -> tuple[str, str]:
-    """The name of a bucket, and the group behind its first slash; "": none.
+    """Splits "bucket/group" at the first slash. The group is "" if there is none.
 
-    With nothing behind the slash, the server refuses the name. Without that, a program that forgot the group
-    would meet the keys that have none.
+    A trailing slash stays in the bucket name, so the server rejects it. Otherwise, a program that passed
+    an empty group by mistake would access the ungrouped keys.
     """
     bucket, _, group = place.partition("/")
     return (bucket, group) if group else (place, "")
 
 
 def bucket_name(place: str) -> str:
-    """The bucket that is meant, whatever the group: no name is that of the default bucket."""
+    """Returns the bucket name without the group. An empty name means the default bucket."""
     return split_place(place)[0] or "default"
 
 
@@ -79,12 +79,12 @@ def key_message(place: str, key: bytes) -> types_pb2.Key:
 
 
 def place_of(key: types_pb2.Key) -> str:
-    """The bucket of a key, or its group, as callers name it."""
+    """Returns "bucket" or "bucket/group" for a key."""
     return f"{key.bucket}/{key.group.decode()}" if key.group else key.bucket
 
 
 def own_name(key: types_pb2.Key) -> bytes:
-    """The key as callers name it, beside its bucket or group."""
+    """Returns the key as callers specify it, without its bucket or group."""
     return key.group_key if key.HasField("group_key") else key.key
 
 
@@ -96,7 +96,7 @@ def value_of(value: ValueLike) -> Value:
             return Value(value.encode())
         case bytes():
             return Value(value)
-    raise InvalidRequestError(f"a value is a Value, bytes or str, not {type(value).__name__}")
+    raise InvalidRequestError(f"a value must be a Value, bytes or str, got {type(value).__name__}")
 
 
 def value_message(value: ValueLike) -> types_pb2.Value:
@@ -121,10 +121,10 @@ def read_options(options: ReadOptions) -> types_pb2.ReadOptions:
 
 def write_options(options: WriteOptions, request_id: bytes) -> types_pb2.WriteOptions:
     if len(request_id) != REQUEST_ID_BYTES:
-        raise InvalidRequestError(f"a request_id has {REQUEST_ID_BYTES} bytes, not {len(request_id)}")
+        raise InvalidRequestError(f"request_id must be {REQUEST_ID_BYTES} bytes, got {len(request_id)}")
     message = types_pb2.WriteOptions(request_id=request_id)
     if options.request_id is not None:
-        # Nobody but the caller knows whether it was sent before.
+        # The caller may have sent this request ID before.
         message.retry = True
     if options.consistency is not None:
         _set_strength(message, options.consistency)
@@ -139,7 +139,7 @@ def set_causality(
     message: kv_pb2.PutRequest | kv_pb2.DeleteRequest, context: Context | None, blind: Blind | None
 ) -> None:
     if context is not None and blind is not None:
-        raise InvalidRequestError("a write has a context or is blind, not both")
+        raise InvalidRequestError("specify context or blind, not both")
     if context is not None:
         message.context = context.token
     elif blind is not None:
@@ -152,7 +152,7 @@ def set_condition(
     absent, present = options.get("absent", False), options.get("present", False)
     revision, data = options.get("revision"), options.get("data")
     if absent + present + (revision is not None) + (data is not None) != 1:
-        raise InvalidRequestError("give one of absent, present, revision and data")
+        raise InvalidRequestError("specify exactly one of absent, present, revision and data")
     message.return_current = options.get("return_current", False)
     if absent:
         message.condition.absent = True
@@ -162,7 +162,7 @@ def set_condition(
         message.condition.data = data.encode() if isinstance(data, str) else data
     elif revision is not None:
         if revision < 0:
-            raise InvalidRequestError(f"a revision is not negative: {revision}")
+            raise InvalidRequestError(f"revision must not be negative, got {revision}")
         message.condition.revision = revision
 
 
@@ -170,7 +170,7 @@ def set_put_expiry(
     message: kv_pb2.PutRequest, ttl: timedelta | None, expire_time: datetime | None, keep_expiry: bool
 ) -> None:
     if (ttl is not None) + (expire_time is not None) + keep_expiry > 1:
-        raise InvalidRequestError("give one of ttl, expire_time and keep_expiry")
+        raise InvalidRequestError("specify at most one of ttl, expire_time and keep_expiry")
     if keep_expiry:
         message.keep_expiry = True
     elif ttl is not None:
@@ -183,7 +183,7 @@ def set_touch_expiry(
     message: kv_pb2.TouchRequest, ttl: timedelta | None, expire_time: datetime | None
 ) -> None:
     if ttl is not None and expire_time is not None:
-        raise InvalidRequestError("give ttl, expire_time, or neither: then the key never expires")
+        raise InvalidRequestError("specify ttl or expire_time, not both; omit both to never expire the key")
     if ttl is not None:
         message.ttl.CopyFrom(duration_message(ttl))
     elif expire_time is not None:
@@ -200,13 +200,13 @@ def duration_message(span: timedelta) -> Duration:
 
 def timestamp_message(moment: datetime) -> Timestamp:
     if moment.tzinfo is None:
-        raise InvalidRequestError("a time needs a time zone: datetime.now(timezone.utc), for example")
+        raise InvalidRequestError("a datetime must have a time zone, as in datetime.now(timezone.utc)")
     seconds, micros = divmod((moment - _EPOCH) // _MICROSECOND, 1_000_000)
     return Timestamp(seconds=seconds, nanos=micros * 1_000)
 
 
 def _number(member: enum.Enum) -> Any:
-    # Any: the generated types tell the numbers of each enum from all other numbers.
+    # Returns Any because the generated stubs give each enum its own integer type.
     return member.value
 
 
@@ -218,10 +218,10 @@ def _set_strength(
     elif strength >= 0:
         message.replicas = strength
     else:
-        raise InvalidRequestError(f"a number of replicas is not negative: {strength}")
+        raise InvalidRequestError(f"the number of replicas must not be negative, got {strength}")
 
 
-# ---- Answers ------------------------------------------------------------------------------
+# ---- Responses ----------------------------------------------------------------------------
 
 
 def get_result(response: kv_pb2.GetResponse) -> GetResult:
@@ -244,7 +244,7 @@ def get_result(response: kv_pb2.GetResponse) -> GetResult:
             )
         if version.HasField("merged"):
             raise _type_mismatch(
-                response, "the key holds a value that merges by itself: read it with counter, set or the like"
+                response, "the key holds a CRDT: read it with counter, set or another data type method"
             )
     return Absent(context, _read_report(response.report), _revision(response))
 
@@ -257,17 +257,17 @@ def key_state(response: kv_pb2.GetResponse) -> KeyState:
 
 
 def merged_value(response: kv_pb2.GetResponse) -> types_pb2.MergedValue:
-    """What a key holds that merges by itself; nothing if it is absent."""
+    """Returns the CRDT that a key holds, or an empty value if the key is absent."""
     versions = response.versions
     if len(versions) == 1 and versions[0].HasField("merged"):
         return versions[0].merged
     if response.state == kv_pb2.GetResponse.STATE_ABSENT:
         return types_pb2.MergedValue()
-    raise _type_mismatch(response, "the key holds a value that was put: read it with get")
+    raise _type_mismatch(response, "the key holds a plain value, not a CRDT: read it with get")
 
 
 def _type_mismatch(response: kv_pb2.GetResponse, message: str) -> KindredError:
-    # A write of the wrong kind is refused by the server, in the same words of detail.
+    # Use the same detail that the server returns for a write of the wrong type.
     detail = types_pb2.ErrorDetail(
         reason=types_pb2.ERROR_REASON_TYPE_MISMATCH, safe_to_retry=True, context=response.context
     )
@@ -347,7 +347,7 @@ def _dot(dot: types_pb2.Dot) -> Dot:
 
 
 def _datetime(timestamp: Timestamp) -> datetime:
-    # Not ToDatetime(): this is exact, and several times as fast.
+    # This is exact and several times faster than ToDatetime().
     return _EPOCH + timedelta(0, timestamp.seconds, timestamp.nanos // 1_000)
 
 

@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
 
 AsyncChange: TypeAlias = Callable[[Value | None], ValueLike | Verdict | Awaitable[ValueLike | Verdict]]
-"""As `Change`; may be a coroutine function."""
+"""Like `Change`, but can also be a coroutine function."""
 
 
 class AsyncClient(BaseClient):
@@ -73,7 +73,7 @@ class AsyncClient(BaseClient):
         self._connections = Connections(endpoints, tls, token)
 
     async def close(self) -> None:
-        """Closes all connections. What is under way fails with CANCELLED."""
+        """Closes all connections. In-flight operations fail with CANCELLED."""
         await self._connections.close()
 
     async def __aenter__(self) -> Self:
@@ -85,11 +85,11 @@ class AsyncClient(BaseClient):
         await self.close()
 
     # ---- One key --------------------------------------------------------------------------
-    # A task that is cancelled while it waits for a write leaves the outcome of that write unknown: give the
-    # write a request id of your own, and ask `write_outcome`.
+    # If a task is canceled during a write, the write's outcome is unknown. To be able to check it, set your
+    # own request ID and pass it to `write_outcome`.
 
     async def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> GetResult:
-        """Reads a key: `Found`, `Conflict` or `Absent`, each with the context that the next write needs."""
+        """Reads a key. Returns `Found`, `Conflict` or `Absent`, each with a context for the next write."""
         return await self._connections.run(self._operations.get(bucket, key, read))
 
     async def put(
@@ -105,11 +105,11 @@ class AsyncClient(BaseClient):
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> PutResult:
-        """Stores a value. With a context it supersedes exactly what that context covers.
+        """Stores a value. With a `context`, the write replaces exactly the versions that it covers.
 
-        Without one, `blind` says what becomes of what is stored; the default is the bucket's. The value
-        expires after `ttl`, at `expire_time`, with `keep_expiry` when what it supersedes would have, else
-        as the bucket says.
+        Without a context, `blind` determines what happens to the stored versions, and defaults to the
+        bucket's setting. The value expires after `ttl` or at `expire_time`. With `keep_expiry`, it
+        inherits the expiration time of the versions that it replaces. Otherwise, the bucket's TTL applies.
         """
         steps = self._operations.put(
             bucket,
@@ -133,7 +133,7 @@ class AsyncClient(BaseClient):
         blind: Blind | None = None,
         write: WriteOptions | None = None,
     ) -> PutResult:
-        """Deletes a key; no error when it is absent. A value that raced the delete survives it."""
+        """Deletes a key, and succeeds even if it is absent. A concurrently written value survives."""
         return await self._connections.run(
             self._operations.delete(bucket, key, context=context, blind=blind, write=write)
         )
@@ -148,7 +148,7 @@ class AsyncClient(BaseClient):
         context: Context | None = None,
         write: WriteOptions | None = None,
     ) -> TouchResult:
-        """Changes when a key expires, and nothing else. With neither `ttl` nor `expire_time`: never."""
+        """Changes only a key's expiration time. Without `ttl` or `expire_time`, the key never expires."""
         return await self._connections.run(
             self._operations.touch(
                 bucket, key, ttl=ttl, expire_time=expire_time, context=context, write=write
@@ -168,14 +168,17 @@ class AsyncClient(BaseClient):
         read: ReadOptions | None = None,
         write: WriteOptions | None = None,
     ) -> UpdateResult:
-        """Reads, changes and writes a key so that no update is lost, whoever races.
+        """Reads, modifies and writes a key without losing concurrent updates.
 
-        `change` is given the current value, or None, and answers the new one, `KEEP` or `DELETE`. Siblings
-        are resolved by `resolver`, or by the client's for this bucket. Raises `ConflictError` if there is
-        none. Any number of clients may update one key at the same time: each tries again until the client's
-        `timeout` is over, which also bounds each read and each write. The new value expires as with `put`;
-        what a race is resolved to, when the last of what it unites would have. `read` leaves out no version
-        and no data.
+        `change` receives the current value or None, and returns the new value, `KEEP` or `DELETE`.
+        Siblings are merged by `resolver`, which defaults to the client's resolver for the bucket. If the
+        key has siblings and there is no resolver, this method raises `ConflictError`.
+
+        Any number of clients can update a key concurrently. Each one retries until its `timeout` elapses.
+        The timeout also limits each read and each write.
+
+        The new value expires as with `put`. A value that merges siblings expires when the last of them
+        would have. `read` must not omit versions or data.
         """
         return await self._connections.run(
             _update.update(
@@ -195,11 +198,11 @@ class AsyncClient(BaseClient):
     async def write_outcome(
         self, bucket: str, key: str | bytes, request_id: bytes, *, read: ReadOptions | None = None
     ) -> WriteOutcome:
-        """Tells whether a write has happened whose answer was lost: `KindredError.request_id` is its name."""
+        """Checks whether a write with an unknown outcome was applied. Pass `KindredError.request_id`."""
         return await self._connections.run(self._operations.write_outcome(bucket, key, request_id, read))
 
     async def homes(self, bucket: str, key: str | bytes) -> list[str]:
-        """The ids of the nodes that keep a key, as direct routing computes them here. Empty without it."""
+        """Returns the node IDs of a key's replicas, or an empty list if direct routing is off."""
         return await self._connections.run(self._operations.homes(bucket, key))
 
     # ---- Linearizable buckets -------------------------------------------------------------
@@ -207,21 +210,21 @@ class AsyncClient(BaseClient):
     async def put_if_absent(
         self, bucket: str, key: str | bytes, value: ValueLike, **options: Unpack[PutIfAbsentOptions]
     ) -> CompareResult:
-        """Stores a value if the key has none: of all who try, one succeeds. The result counts as a bool."""
+        """Stores a value if the key is absent. Only one concurrent caller succeeds and gets a true result."""
         steps = self._operations.put_if_absent(bucket, key, value, options)
         return await self._connections.run(steps)
 
     async def compare_and_set(
         self, bucket: str, key: str | bytes, value: ValueLike, **options: Unpack[CompareAndSetOptions]
     ) -> CompareResult:
-        """Stores a value if the condition in `options` is true then. The result counts as a bool."""
+        """Stores a value if the condition in `options` holds. The result is true if it was applied."""
         steps = self._operations.compare_and_set(bucket, key, value, options)
         return await self._connections.run(steps)
 
     async def compare_and_delete(
         self, bucket: str, key: str | bytes, **options: Unpack[CompareAndDeleteOptions]
     ) -> CompareResult:
-        """Deletes a key if the condition in `options` is true then. The result counts as a bool."""
+        """Deletes a key if the condition in `options` holds. The result is true if it was applied."""
         steps = self._operations.compare_and_delete(bucket, key, options)
         return await self._connections.run(steps)
 
@@ -234,52 +237,53 @@ class AsyncClient(BaseClient):
         wait: timedelta | None = None,
         holder: str | None = None,
     ) -> AsyncLock:
-        """Waits for a lock, a key of a linearizable bucket, and takes it::
+        """Waits for a lock and acquires it. A lock is a key in a linearizable bucket::
 
             async with await client.lock("locks", "reports") as lock:
                 write_reports(token=lock.token)
 
-        When the process is gone, others get the lock after `ttl`. Raises a `KindredError` with the reason
-        KEY_EXISTS when others hold it for longer than `wait`; None: waits for ever. `holder` tells people who
-        holds it; None: the host's name and the process's id.
+        If the process dies, the lock expires after `ttl`. If the lock is still taken after `wait`, this
+        method raises a `KindredError` with the reason KEY_EXISTS. By default, it waits indefinitely.
+        `holder` is a human-readable name for the holder, and defaults to the host name and process ID.
         """
         steps = _lock.take(self._operations, bucket, name, ttl, wait, holder)
         return AsyncLock(self._connections, await self._connections.run(steps))
 
-    # ---- Values that merge by themselves --------------------------------------------------
+    # ---- CRDTs ----------------------------------------------------------------------------
 
     def counter(
         self, bucket: str, key: str | bytes, *, exact: bool = False, **options: Unpack[DataTypeOptions]
     ) -> AsyncCounter:
-        """A counter. Keep the object, and what is added at the same time travels together.
+        """Returns a counter. Reuse the object, because it combines concurrent additions into one call.
 
-        `exact` is for buckets with `conflict_policy: linearizable`: everything counts once, however often the
-        client has to send it.
+        An `exact` counter requires a bucket with `conflict_policy: linearizable`. It counts each addition
+        once, no matter how often the client retries.
 
-        When `add` fails with the outcome UNKNOWN or NOT_APPLIED, what it was to add does not count once a
-        later `add` has succeeded. Only after WRITER_EXPIRED may earlier additions with the outcome UNKNOWN
-        count. The outcome NONE says that the addition counts, and that the value could not be read.
+        If `add` on an exact counter fails with the outcome UNKNOWN or NOT_APPLIED, its amount is excluded
+        as soon as a later `add` succeeds. The exception is WRITER_EXPIRED, after which earlier additions
+        with the outcome UNKNOWN may count. The outcome NONE means that the addition counts, but the new
+        value couldn't be read.
         """
         return AsyncCounter(Field(self._operations, bucket, key, exact=exact, **options), self._connections)
 
     def set(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> AsyncSharedSet:
-        """A set of texts."""
+        """Returns a set of strings."""
         return AsyncSharedSet(Field(self._operations, bucket, key, **options), self._connections)
 
     def flag(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> AsyncFlag:
-        """Something that is on or off."""
+        """Returns a Boolean flag."""
         return AsyncFlag(Field(self._operations, bucket, key, **options), self._connections)
 
     def register(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> AsyncRegister:
-        """A value of which the latest assignment stays."""
+        """Returns a register, which keeps the most recently assigned value."""
         return AsyncRegister(Field(self._operations, bucket, key, **options), self._connections)
 
     def maximum(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> AsyncExtremum:
-        """The largest number that anybody offers."""
+        """Returns a maximum, which keeps the largest number that any client offers."""
         return AsyncExtremum(Field(self._operations, bucket, key, **options), self._connections, "at_least")
 
     def minimum(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> AsyncExtremum:
-        """The smallest number that anybody offers."""
+        """Returns a minimum, which keeps the smallest number that any client offers."""
         return AsyncExtremum(Field(self._operations, bucket, key, **options), self._connections, "at_most")
 
     # ---- Many keys ------------------------------------------------------------------------
@@ -287,57 +291,58 @@ class AsyncClient(BaseClient):
     def batch_get(
         self, keys: Iterable[tuple[str, str | bytes]], *, read: ReadOptions | None = None
     ) -> AsyncIterator[BatchItem[GetResult]]:
-        """Reads up to 1,000 keys, given as (bucket, key). Results come in any order, with each call's end."""
+        """Reads up to 1,000 (bucket, key) pairs. Yields the results in any order when each call ends."""
         return self._connections.run_batch(_batch.batch_get(self._operations, list(keys), read))
 
     def batch_write(
         self, mutations: Iterable[Mutation], *, write: WriteOptions | None = None
     ) -> AsyncIterator[BatchItem[PutResult]]:
-        """Carries out up to 1,000 `Put` and `Delete`. They are independent of each other: no transaction.
+        """Executes up to 1,000 independent `Put` and `Delete` operations. A batch isn't a transaction.
 
-        Nothing is sent until the result is iterated over. Results come in any order, with each call's end.
+        Nothing is sent until you iterate over the result. Results are yielded in any order when each call
+        ends.
         """
         return self._connections.run_batch(_batch.batch_write(self._operations, list(mutations), write))
 
     def scan(self, bucket: str, **options: Unpack[ScanOptions]) -> AsyncScan[bytes]:
-        """The keys of a bucket or a group, or of a range of it."""
+        """Scans the keys of a bucket, a group or a range."""
         request = scan_request(self._operations, KEYS, bucket, options)
         return AsyncScan(self._operations, request, self._connections)
 
     def scan_values(self, bucket: str, **options: Unpack[ScanOptions]) -> AsyncScan[tuple[bytes, KeyState]]:
-        """The same keys, each with what it holds."""
+        """Scans like `scan`, but yields (key, state) pairs."""
         request = scan_request(self._operations, STATES, bucket, options)
         return AsyncScan(self._operations, request, self._connections)
 
     async def count(self, bucket: str, **options: Unpack[CountOptions]) -> int:
-        """How many keys a bucket or a range has."""
+        """Returns the number of keys in a bucket, a group or a range."""
         request = scan_request(self._operations, COUNT, bucket, cast("ScanOptions", options))
         return await AsyncScan[None](self._operations, request, self._connections)._count()
 
     def watch(self, bucket: str, **options: Unpack[WatchOptions]) -> AsyncWatch:
-        """What changes in a key, a range, a group or a bucket, whoever changes it."""
+        """Watches a key, a range, a group or a bucket for changes by any client."""
         return AsyncWatch(self._operations, watch_request(bucket, options), self._connections)
 
     def pipeline(self, *, in_flight: int = IN_FLIGHT) -> AsyncPipeline:
-        """Opens a pipeline: many operations under way at once, `in_flight` at most. The fast path.
+        """Opens a pipeline, which runs up to `in_flight` operations concurrently for high throughput.
 
-        Use it in an ``async with`` block, whose end waits for all results.
+        Use it in an ``async with`` block, which waits for all results on exit.
         """
         return AsyncPipeline(self._connections, self._operations, in_flight)
 
     # ---- Sessions -------------------------------------------------------------------------
 
     def session(self, *, keys_max: int = SESSION_KEYS_MAX) -> AsyncSession:
-        """Begins a session, which reads its own writes and never reads backwards, at any level.
+        """Starts a session, which provides read-your-writes and monotonic reads at any consistency level.
 
-        It remembers `keys_max` keys; of a key that was not used for so long that it is forgotten, it promises
-        no more than a new session.
+        The session remembers the `keys_max` most recently used keys. For a key that it has evicted, it
+        guarantees no more than a new session does.
         """
         return AsyncSession(self, keys_max)
 
 
 class AsyncSession:
-    """Operations that go on from what this session has seen. Those on one key take turns."""
+    """A session that tracks the context of each key. Operations on the same key run one at a time."""
 
     def __init__(self, client: AsyncClient, keys_max: int) -> None:
         self._connections = client._connections
@@ -345,7 +350,7 @@ class AsyncSession:
         self._turns = _Turns()
 
     async def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> GetResult:
-        """Reads a key: nothing older than this session has seen of it."""
+        """Reads a key. The result is never older than what this session has already seen."""
         async with self._turns.take(session_key(bucket, key)):
             return await self._connections.run(self._operations.get(bucket, key, read))
 
@@ -360,7 +365,7 @@ class AsyncSession:
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> PutResult:
-        """Stores a value, which supersedes what this session has seen; blindly if it has seen nothing."""
+        """Stores a value that replaces the versions this session has seen, or writes blindly if none."""
         async with self._turns.take(session_key(bucket, key)):
             steps = self._operations.put(
                 bucket, key, value, ttl=ttl, expire_time=expire_time, keep_expiry=keep_expiry, write=write
@@ -368,7 +373,7 @@ class AsyncSession:
             return await self._connections.run(steps)
 
     async def delete(self, bucket: str, key: str | bytes, *, write: WriteOptions | None = None) -> PutResult:
-        """Deletes what this session has seen of a key; blindly if it has seen nothing."""
+        """Deletes the versions of a key that this session has seen, or deletes blindly if there are none."""
         async with self._turns.take(session_key(bucket, key)):
             return await self._connections.run(self._operations.delete(bucket, key, write=write))
 
@@ -385,7 +390,7 @@ class AsyncSession:
         read: ReadOptions | None = None,
         write: WriteOptions | None = None,
     ) -> UpdateResult:
-        """As `AsyncClient.update`, from nothing older than this session has seen."""
+        """Like `AsyncClient.update`, but never starts from a state older than this session has seen."""
         async with self._turns.take(session_key(bucket, key)):
             steps = self._operations.update(
                 bucket,

@@ -1,4 +1,4 @@
-"""Values that merge by themselves, for the asyncio client: as in `kindred.data_types`, with ``await``."""
+"""CRDTs for the asyncio client. These are the awaitable versions of `kindred.data_types`."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ class _AsyncDataType:
 
 
 class AsyncCounter(_AsyncDataType):
-    """A counter. What is added at the same time all counts.
+    """A counter that includes all concurrent additions.
 
-    Let tasks share the object: what they add while a call is under way goes into the next one together. So a
-    task that is cancelled while it waits does not take back what it added. Only an exact counter does, at the
-    latest with the next call.
+    Share one object between tasks. While a call is in flight, the counter combines further additions into
+    the next call. For this reason, canceling a waiting task doesn't undo its addition. Only an exact
+    counter undoes it, no later than the next call.
     """
 
     def __init__(self, field: Field, connections: Connections) -> None:
@@ -30,12 +30,12 @@ class AsyncCounter(_AsyncDataType):
         self._last: Sum[asyncio.Task[int]] | None = None
 
     async def add(self, amount: int = 1) -> int:
-        """Adds to the counter, and answers its value right after that."""
+        """Adds to the counter and returns the new value."""
         amount = whole_number(amount)
         total = self._last
         if total is None or not total.take(amount):
             total = self._last = self._begin(amount, total)
-        # Unlike an await of the task itself, this leaves it alone when the caller is cancelled.
+        # Unlike awaiting the task directly, asyncio.wait doesn't cancel it when the caller is canceled.
         try:
             await asyncio.wait([total.answer])
         except asyncio.CancelledError:
@@ -45,11 +45,11 @@ class AsyncCounter(_AsyncDataType):
         return total.answer.result()
 
     async def subtract(self, amount: int = 1) -> int:
-        """Subtracts from the counter, and answers its value right after that."""
+        """Subtracts from the counter and returns the new value."""
         return await self.add(-amount)
 
     async def value(self) -> int:
-        """Reads the counter. 0 where nobody has counted."""
+        """Reads the counter. Returns 0 if it has never been changed."""
         return await self._connections.run(self._field.count())
 
     def _give_up(self, answer: asyncio.Task[int], amount: int) -> None:
@@ -57,7 +57,7 @@ class AsyncCounter(_AsyncDataType):
             if answer.cancelled():
                 return
             error = answer.exception()
-            # NONE: it counts, and its value could not be read.
+            # The outcome NONE means that the addition counts, but the new value couldn't be read.
             if error is None or (isinstance(error, KindredError) and error.outcome is Outcome.NONE):
                 self._field.give_up(amount)
 
@@ -78,26 +78,26 @@ class AsyncCounter(_AsyncDataType):
 
 
 class AsyncSharedSet(_AsyncDataType):
-    """A set of texts. Adding a member wins over a removal that had not seen it.
+    """A set of strings. An addition wins over a concurrent removal.
 
-    Each method is one call, however many members it is given. So is ``async for``. For `in` and `len`, ask
-    ``await tags.members()``.
+    Each method makes one call, regardless of the number of members, and so does ``async for``. To use `in`
+    or `len`, fetch the set with ``await tags.members()``.
     """
 
     async def add(self, member: str) -> None:
-        """Adds a member of 1 to 1,024 bytes of UTF-8."""
+        """Adds a member, which must be 1 to 1,024 bytes long in UTF-8."""
         await self.update([member])
 
     async def discard(self, member: str) -> None:
-        """Removes a member if it is there."""
+        """Removes a member if it is present."""
         await self.difference_update([member])
 
     async def update(self, members: Iterable[str]) -> None:
-        """Adds all these members."""
+        """Adds all the given members."""
         await self._connections.run(self._field.change_members(add=members))
 
     async def difference_update(self, members: Iterable[str]) -> None:
-        """Removes all these members."""
+        """Removes all the given members."""
         await self._connections.run(self._field.change_members(remove=members))
 
     async def members(self) -> frozenset[str]:
@@ -110,47 +110,50 @@ class AsyncSharedSet(_AsyncDataType):
 
 
 class AsyncFlag(_AsyncDataType):
-    """On or off. Enabling wins over a disabling that had not seen it."""
+    """A Boolean flag. Enabling it wins over a concurrent `disable`."""
 
     async def enable(self) -> None:
+        """Sets the flag to true."""
         await self._connections.run(self._field.switch(True))
 
     async def disable(self) -> None:
+        """Sets the flag to false."""
         await self._connections.run(self._field.switch(False))
 
     async def is_enabled(self) -> bool:
-        """Reads the flag. False where nobody has enabled it."""
+        """Reads the flag. Returns False if it has never been enabled."""
         return await self._connections.run(self._field.is_on())
 
 
 class AsyncRegister(_AsyncDataType):
-    """Holds what was assigned last."""
+    """A register, which holds the most recently assigned value."""
 
     async def assign(self, value: ValueLike) -> None:
+        """Replaces the value of the register."""
         await self._connections.run(self._field.assign(value))
 
     async def value(self) -> Value | None:
-        """Reads the register. None where nobody has assigned anything."""
+        """Reads the register. Returns None if no value has been assigned."""
         return await self._connections.run(self._field.assigned())
 
 
 class AsyncExtremum(_AsyncDataType):
-    """The largest, or the smallest, number that anybody offered."""
+    """The largest or smallest number that any client has offered."""
 
     def __init__(self, field: Field, connections: Connections, extreme: Extreme) -> None:
         super().__init__(field, connections)
         self._extreme = extreme
 
     async def offer(self, number: int) -> int:
-        """Takes a number into account, and answers the extremum right after that."""
+        """Offers a number and returns the new extremum."""
         return await self._connections.run(self._field.offer(self._extreme, number))
 
     async def value(self) -> int | None:
-        """Reads the extremum. None where nobody has offered a number."""
+        """Reads the extremum. Returns None if no number has been offered."""
         return await self._connections.run(self._field.extreme(self._extreme))
 
 
 def _seen(task: asyncio.Task[int]) -> None:
-    # Or asyncio would log a failure that nobody waits for any more.
+    # Retrieve the exception, or asyncio logs it if all the waiting tasks were canceled.
     if not task.cancelled():
         task.exception()

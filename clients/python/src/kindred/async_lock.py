@@ -15,28 +15,28 @@ if TYPE_CHECKING:
 
 
 class AsyncLock:
-    """A lock that is held until it is released or lost. A task of its own keeps it.
+    """A lock that is held until it is released or lost. A background task renews it.
 
-    Give the `token` to whatever the lock protects, and let that refuse any token smaller than one it has
-    seen: a process that stood still does not know yet that its time is over.
+    A paused process can lose the lock without noticing. To stay safe, send `token` with every request to
+    the protected resource, which must reject any token that is smaller than one it has seen.
     """
 
     def __init__(self, connections: Connections, holding: Holding) -> None:
         self.token = holding.token
-        """Greater than that of every earlier holder."""
+        """The fencing token, which is greater than that of every previous holder."""
         self.lost = asyncio.Event()
-        """Set when the lock is lost or released: stop the work that needs it."""
+        """An event that is set when the lock is lost or released. Stop the protected work when it is set."""
         self._connections = connections
         self._holding = holding
         self._keeper = asyncio.create_task(self._keep())
 
     @property
     def held(self) -> bool:
-        """Whether nobody else can hold the lock at this moment."""
+        """True if no other client can hold the lock at this moment."""
         return self._holding.held and not self.lost.is_set()
 
     async def release(self) -> None:
-        """Lets others have the lock. Harmless if it was lost. If it fails, the lock expires."""
+        """Releases the lock, and is safe to call if it was lost. If the call fails, the lock expires."""
         self._holding.released = True
         self._keeper.cancel()
         self.lost.set()

@@ -1,4 +1,4 @@
-"""The asyncio client's pipeline: many operations in flight."""
+"""The asyncio client's pipeline."""
 
 from __future__ import annotations
 
@@ -28,23 +28,23 @@ if TYPE_CHECKING:
 
 
 class AsyncPipeline:
-    """Sends operations without waiting for the ones before; what is ready together travels together.
+    """Sends operations without waiting for earlier results, and combines ready operations into one message.
 
-    Awaiting a method waits until fewer than `in_flight` operations are under way, and answers a future, which
-    in turn is awaited for the result::
+    Awaiting a method waits until fewer than `in_flight` operations are pending, and returns a future.
+    Await that future to get the result::
 
         async with client.pipeline() as pipeline:
             future = await pipeline.get("carts", "ann")
             ...
             result = await future
 
-    Operations are independent of each other, also those on one key: wait for a put before a get that is to
-    see it. Cancelling a future stops nobody: its operation goes on.
+    Operations are unordered, even on the same key, so wait for a put before you send a get that must see
+    it. Canceling a future doesn't cancel its operation.
     """
 
     def __init__(self, connections: Connections, operations: Operations, in_flight: int = IN_FLIGHT) -> None:
         if in_flight < 1:
-            raise InvalidRequestError(f"in_flight is at least 1, not {in_flight}")
+            raise InvalidRequestError(f"in_flight must be at least 1, got {in_flight}")
         self._connections = connections
         self._operations = operations
         self._requests = operations.requests
@@ -61,7 +61,7 @@ class AsyncPipeline:
     async def get(
         self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None
     ) -> asyncio.Future[GetResult]:
-        """As `AsyncClient.get`."""
+        """Submits a read. See `AsyncClient.get`."""
         request = self._requests.get(bucket, key, read)
         return await self._submit(kv_pb2.Operation(get=request), request, _pipeline.get_result)
 
@@ -78,7 +78,7 @@ class AsyncPipeline:
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> asyncio.Future[PutResult]:
-        """As `AsyncClient.put`."""
+        """Submits a put. See `AsyncClient.put`."""
         request = self._requests.put(bucket, key, value, context, blind, ttl, expire_time, keep_expiry, write)
         return await self._submit(kv_pb2.Operation(put=request), request, _pipeline.put_result)
 
@@ -91,7 +91,7 @@ class AsyncPipeline:
         blind: Blind | None = None,
         write: WriteOptions | None = None,
     ) -> asyncio.Future[PutResult]:
-        """As `AsyncClient.delete`."""
+        """Submits a delete. See `AsyncClient.delete`."""
         request = self._requests.delete(bucket, key, context, blind, write)
         return await self._submit(kv_pb2.Operation(delete=request), request, _pipeline.delete_result)
 
@@ -105,12 +105,12 @@ class AsyncPipeline:
         context: Context | None = None,
         write: WriteOptions | None = None,
     ) -> asyncio.Future[TouchResult]:
-        """As `AsyncClient.touch`."""
+        """Submits a touch. See `AsyncClient.touch`."""
         request = self._requests.touch(bucket, key, ttl, expire_time, context, write)
         return await self._submit(kv_pb2.Operation(touch=request), request, _pipeline.touch_result)
 
     async def close(self) -> None:
-        """Takes no more operations, and waits until all have their result."""
+        """Stops accepting operations and waits for the pending ones to complete."""
         self._closed = True
         await self._idle.wait()
         self._ended = True
@@ -164,7 +164,7 @@ class AsyncPipeline:
         return task
 
     async def _serve(self, lane: Lane[asyncio.Future[Any]], work: asyncio.Event) -> None:
-        """The life of a stream."""
+        """Runs a stream until it ends."""
         try:
             metadata = self._connections.metadata
         except Exception as error:
@@ -173,7 +173,7 @@ class AsyncPipeline:
             await self._read(lane, work, metadata)
 
     async def _read(self, lane: Lane[asyncio.Future[Any]], work: asyncio.Event, metadata: Metadata) -> None:
-        """Opens a stream, and reads what it answers, while another task writes to it."""
+        """Opens a stream and reads its responses while another task writes to it."""
         writing: asyncio.Task[None] | None = None
         failure: Failure | None = None
         lane.is_outdated = lambda: self._connections.metadata != metadata
@@ -192,7 +192,7 @@ class AsyncPipeline:
         except (ClientClosedError, aio.UsageError, asyncio.CancelledError) as error:
             failure = Failure(grpc.StatusCode.CANCELLED, "the client is closed", cause=error)
         self._resolve(self._core.ended(lane, failure))
-        # The writer finds the lane closed.
+        # Wake the writer so that it sees that the stream is closed.
         work.set()
         if writing is not None:
             await writing
@@ -211,7 +211,7 @@ class AsyncPipeline:
                     await work.wait()
             await call.done_writing()
         except (grpc.RpcError, asyncio.InvalidStateError, asyncio.CancelledError):
-            # The reader hears of it too, and why.
+            # The reader also sees this failure and reports its cause.
             return
 
     def _keep_time(self) -> None:
@@ -234,14 +234,14 @@ class AsyncPipeline:
         self._keep_time()
 
     async def _learn_placement(self, bucket: str) -> None:
-        # The caller's token function may fail, or the client be closed. Operations find their way without.
+        # The token function may raise, or the client may be closed. Operations work without a placement.
         with suppress(Exception):
             await self._connections.run(self._operations.learn_placement(bucket))
 
     def _resolve(self, settled: list[Settled[asyncio.Future[Any]]]) -> None:
         for each in settled:
             self._room.release()
-            # Done: cancelled by whoever had it.
+            # The future is already done if the caller canceled it.
             if each.sink.done():
                 continue
             if each.error is None:

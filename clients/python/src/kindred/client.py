@@ -1,4 +1,4 @@
-"""The blocking client. May be shared by threads."""
+"""The blocking client, which is thread-safe."""
 
 from __future__ import annotations
 
@@ -69,13 +69,13 @@ class Client(BaseClient):
         self._connections = Connections(endpoints, tls, token)
 
     def with_cancellation(self, cancellation: Cancellation) -> Self:
-        """The same client, whose operations `cancellation` cancels."""
+        """Returns a client whose operations `cancellation` can cancel. It shares these connections."""
         other = copy.copy(self)
         other._cancellation = cancellation
         return other
 
     def close(self) -> None:
-        """Closes all connections. What is under way fails with CANCELLED."""
+        """Closes all connections. In-flight operations fail with CANCELLED."""
         self._connections.close()
 
     def __enter__(self) -> Self:
@@ -89,7 +89,7 @@ class Client(BaseClient):
     # ---- One key --------------------------------------------------------------------------
 
     def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> GetResult:
-        """Reads a key: `Found`, `Conflict` or `Absent`, each with the context that the next write needs."""
+        """Reads a key. Returns `Found`, `Conflict` or `Absent`, each with a context for the next write."""
         return self._connections.run(self._operations.get(bucket, key, read), self._cancellation)
 
     def put(
@@ -105,11 +105,11 @@ class Client(BaseClient):
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> PutResult:
-        """Stores a value. With a context it supersedes exactly what that context covers.
+        """Stores a value. With a `context`, the write replaces exactly the versions that it covers.
 
-        Without one, `blind` says what becomes of what is stored; the default is the bucket's. The value
-        expires after `ttl`, at `expire_time`, with `keep_expiry` when what it supersedes would have, else
-        as the bucket says.
+        Without a context, `blind` determines what happens to the stored versions, and defaults to the
+        bucket's setting. The value expires after `ttl` or at `expire_time`. With `keep_expiry`, it
+        inherits the expiration time of the versions that it replaces. Otherwise, the bucket's TTL applies.
         """
         steps = self._operations.put(
             bucket,
@@ -133,7 +133,7 @@ class Client(BaseClient):
         blind: Blind | None = None,
         write: WriteOptions | None = None,
     ) -> PutResult:
-        """Deletes a key; no error when it is absent. A value that raced the delete survives it."""
+        """Deletes a key, and succeeds even if it is absent. A concurrently written value survives."""
         steps = self._operations.delete(bucket, key, context=context, blind=blind, write=write)
         return self._connections.run(steps, self._cancellation)
 
@@ -147,7 +147,7 @@ class Client(BaseClient):
         context: Context | None = None,
         write: WriteOptions | None = None,
     ) -> TouchResult:
-        """Changes when a key expires, and nothing else. With neither `ttl` nor `expire_time`: never."""
+        """Changes only a key's expiration time. Without `ttl` or `expire_time`, the key never expires."""
         steps = self._operations.touch(
             bucket, key, ttl=ttl, expire_time=expire_time, context=context, write=write
         )
@@ -166,14 +166,17 @@ class Client(BaseClient):
         read: ReadOptions | None = None,
         write: WriteOptions | None = None,
     ) -> UpdateResult:
-        """Reads, changes and writes a key so that no update is lost, whoever races.
+        """Reads, modifies and writes a key without losing concurrent updates.
 
-        `change` is given the current value, or None, and answers the new one, `KEEP` or `DELETE`. Siblings
-        are resolved by `resolver`, or by the client's for this bucket. Raises `ConflictError` if there is
-        none. Any number of clients may update one key at the same time: each tries again until the client's
-        `timeout` is over, which also bounds each read and each write. The new value expires as with `put`;
-        what a race is resolved to, when the last of what it unites would have. `read` leaves out no version
-        and no data.
+        `change` receives the current value or None, and returns the new value, `KEEP` or `DELETE`.
+        Siblings are merged by `resolver`, which defaults to the client's resolver for the bucket. If the
+        key has siblings and there is no resolver, this method raises `ConflictError`.
+
+        Any number of clients can update a key concurrently. Each one retries until its `timeout` elapses.
+        The timeout also limits each read and each write.
+
+        The new value expires as with `put`. A value that merges siblings expires when the last of them
+        would have. `read` must not omit versions or data.
         """
         steps = _update.update(
             self._operations,
@@ -192,12 +195,12 @@ class Client(BaseClient):
     def write_outcome(
         self, bucket: str, key: str | bytes, request_id: bytes, *, read: ReadOptions | None = None
     ) -> WriteOutcome:
-        """Tells whether a write has happened whose answer was lost: `KindredError.request_id` is its name."""
+        """Checks whether a write with an unknown outcome was applied. Pass `KindredError.request_id`."""
         steps = self._operations.write_outcome(bucket, key, request_id, read)
         return self._connections.run(steps, self._cancellation)
 
     def homes(self, bucket: str, key: str | bytes) -> list[str]:
-        """The ids of the nodes that keep a key, as direct routing computes them here. Empty without it."""
+        """Returns the node IDs of a key's replicas, or an empty list if direct routing is off."""
         return self._connections.run(self._operations.homes(bucket, key), self._cancellation)
 
     # ---- Linearizable buckets -------------------------------------------------------------
@@ -205,21 +208,21 @@ class Client(BaseClient):
     def put_if_absent(
         self, bucket: str, key: str | bytes, value: ValueLike, **options: Unpack[PutIfAbsentOptions]
     ) -> CompareResult:
-        """Stores a value if the key has none: of all who try, one succeeds. The result counts as a bool."""
+        """Stores a value if the key is absent. Only one concurrent caller succeeds and gets a true result."""
         steps = self._operations.put_if_absent(bucket, key, value, options)
         return self._connections.run(steps, self._cancellation)
 
     def compare_and_set(
         self, bucket: str, key: str | bytes, value: ValueLike, **options: Unpack[CompareAndSetOptions]
     ) -> CompareResult:
-        """Stores a value if the condition in `options` is true then. The result counts as a bool."""
+        """Stores a value if the condition in `options` holds. The result is true if it was applied."""
         steps = self._operations.compare_and_set(bucket, key, value, options)
         return self._connections.run(steps, self._cancellation)
 
     def compare_and_delete(
         self, bucket: str, key: str | bytes, **options: Unpack[CompareAndDeleteOptions]
     ) -> CompareResult:
-        """Deletes a key if the condition in `options` is true then. The result counts as a bool."""
+        """Deletes a key if the condition in `options` holds. The result is true if it was applied."""
         steps = self._operations.compare_and_delete(bucket, key, options)
         return self._connections.run(steps, self._cancellation)
 
@@ -232,31 +235,32 @@ class Client(BaseClient):
         wait: timedelta | None = None,
         holder: str | None = None,
     ) -> Lock:
-        """Waits for a lock, a key of a linearizable bucket, and takes it::
+        """Waits for a lock and acquires it. A lock is a key in a linearizable bucket::
 
             with client.lock("locks", "reports") as lock:
                 write_reports(token=lock.token)
 
-        When the process is gone, others get the lock after `ttl`. Raises a `KindredError` with the reason
-        KEY_EXISTS when others hold it for longer than `wait`; None: waits for ever. `holder` tells people who
-        holds it; None: the host's name and the process's id.
+        If the process dies, the lock expires after `ttl`. If the lock is still taken after `wait`, this
+        method raises a `KindredError` with the reason KEY_EXISTS. By default, it waits indefinitely.
+        `holder` is a human-readable name for the holder, and defaults to the host name and process ID.
         """
         steps = _lock.take(self._operations, bucket, name, ttl, wait, holder)
         return Lock(self._connections, self._connections.run(steps, self._cancellation))
 
-    # ---- Values that merge by themselves --------------------------------------------------
+    # ---- CRDTs ----------------------------------------------------------------------------
 
     def counter(
         self, bucket: str, key: str | bytes, *, exact: bool = False, **options: Unpack[DataTypeOptions]
     ) -> Counter:
-        """A counter. Keep the object, and what is added at the same time travels together.
+        """Returns a counter. Reuse the object, because it combines concurrent additions into one call.
 
-        `exact` is for buckets with `conflict_policy: linearizable`: everything counts once, however often the
-        client has to send it.
+        An `exact` counter requires a bucket with `conflict_policy: linearizable`. It counts each addition
+        once, no matter how often the client retries.
 
-        When `add` fails with the outcome UNKNOWN or NOT_APPLIED, what it was to add does not count once a
-        later `add` has succeeded. Only after WRITER_EXPIRED may earlier additions with the outcome UNKNOWN
-        count. The outcome NONE says that the addition counts, and that the value could not be read.
+        If `add` on an exact counter fails with the outcome UNKNOWN or NOT_APPLIED, its amount is excluded
+        as soon as a later `add` succeeds. The exception is WRITER_EXPIRED, after which earlier additions
+        with the outcome UNKNOWN may count. The outcome NONE means that the addition counts, but the new
+        value couldn't be read.
         """
         return Counter(
             Field(self._operations, bucket, key, exact=exact, **options),
@@ -265,29 +269,29 @@ class Client(BaseClient):
         )
 
     def set(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> SharedSet:
-        """A set of texts."""
+        """Returns a set of strings."""
         return SharedSet(
             Field(self._operations, bucket, key, **options), self._connections, self._cancellation
         )
 
     def flag(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> Flag:
-        """Something that is on or off."""
+        """Returns a Boolean flag."""
         return Flag(Field(self._operations, bucket, key, **options), self._connections, self._cancellation)
 
     def register(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> Register:
-        """A value of which the latest assignment stays."""
+        """Returns a register, which keeps the most recently assigned value."""
         return Register(
             Field(self._operations, bucket, key, **options), self._connections, self._cancellation
         )
 
     def maximum(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> Extremum:
-        """The largest number that anybody offers."""
+        """Returns a maximum, which keeps the largest number that any client offers."""
         return Extremum(
             Field(self._operations, bucket, key, **options), self._connections, self._cancellation, "at_least"
         )
 
     def minimum(self, bucket: str, key: str | bytes, **options: Unpack[DataTypeOptions]) -> Extremum:
-        """The smallest number that anybody offers."""
+        """Returns a minimum, which keeps the smallest number that any client offers."""
         return Extremum(
             Field(self._operations, bucket, key, **options), self._connections, self._cancellation, "at_most"
         )
@@ -297,61 +301,62 @@ class Client(BaseClient):
     def batch_get(
         self, keys: Iterable[tuple[str, str | bytes]], *, read: ReadOptions | None = None
     ) -> Iterator[BatchItem[GetResult]]:
-        """Reads up to 1,000 keys, given as (bucket, key). Results come in any order, with each call's end."""
+        """Reads up to 1,000 (bucket, key) pairs. Yields the results in any order when each call ends."""
         batch = _batch.batch_get(self._operations, list(keys), read)
         return self._connections.run_batch(batch, self._cancellation)
 
     def batch_write(
         self, mutations: Iterable[Mutation], *, write: WriteOptions | None = None
     ) -> Iterator[BatchItem[PutResult]]:
-        """Carries out up to 1,000 `Put` and `Delete`. They are independent of each other: no transaction.
+        """Executes up to 1,000 independent `Put` and `Delete` operations. A batch isn't a transaction.
 
-        Nothing is sent until the result is iterated over. Results come in any order, with each call's end.
+        Nothing is sent until you iterate over the result. Results are yielded in any order when each call
+        ends.
         """
         batch = _batch.batch_write(self._operations, list(mutations), write)
         return self._connections.run_batch(batch, self._cancellation)
 
     def scan(self, bucket: str, **options: Unpack[ScanOptions]) -> Scan[bytes]:
-        """The keys of a bucket or a group, or of a range of it."""
+        """Scans the keys of a bucket, a group or a range."""
         request = scan_request(self._operations, KEYS, bucket, options)
         return Scan(self._operations, request, self._connections, self._cancellation)
 
     def scan_values(self, bucket: str, **options: Unpack[ScanOptions]) -> Scan[tuple[bytes, KeyState]]:
-        """The same keys, each with what it holds."""
+        """Scans like `scan`, but yields (key, state) pairs."""
         request = scan_request(self._operations, STATES, bucket, options)
         return Scan(self._operations, request, self._connections, self._cancellation)
 
     def count(self, bucket: str, **options: Unpack[CountOptions]) -> int:
-        """How many keys a bucket or a range has."""
+        """Returns the number of keys in a bucket, a group or a range."""
         request = scan_request(self._operations, COUNT, bucket, cast("ScanOptions", options))
         return Scan[None](self._operations, request, self._connections, self._cancellation)._count()
 
     def watch(self, bucket: str, **options: Unpack[WatchOptions]) -> Watch:
-        """What changes in a key, a range, a group or a bucket, whoever changes it."""
+        """Watches a key, a range, a group or a bucket for changes by any client."""
         return Watch(self._operations, watch_request(bucket, options), self._connections, self._cancellation)
 
     def pipeline(self, *, in_flight: int = IN_FLIGHT) -> Pipeline:
-        """Opens a pipeline: many operations under way at once, `in_flight` at most. The fast path.
+        """Opens a pipeline, which runs up to `in_flight` operations concurrently for high throughput.
 
-        Use it in a ``with`` block, whose end waits for all results.
+        Use it in a ``with`` block, which waits for all results on exit.
         """
         return Pipeline(self._connections, self._operations, in_flight)
 
     # ---- Sessions -------------------------------------------------------------------------
 
     def session(self, *, keys_max: int = SESSION_KEYS_MAX) -> Session:
-        """Begins a session, which reads its own writes and never reads backwards, at any level.
+        """Starts a session, which provides read-your-writes and monotonic reads at any consistency level.
 
-        It remembers `keys_max` keys; of a key that was not used for so long that it is forgotten, it promises
-        no more than a new session.
+        The session remembers the `keys_max` most recently used keys. For a key that it has evicted, it
+        guarantees no more than a new session does.
         """
         return Session(self, keys_max)
 
 
 class Session:
-    """Operations that go on from what this session has seen. Those on one key take turns.
+    """A session that tracks the context of each key. Operations on the same key run one at a time.
 
-    An operation whose turn does not come within the client's `timeout` fails, and was not sent.
+    An operation that can't start within the client's `timeout` fails without being sent.
     """
 
     def __init__(self, client: Client, keys_max: int) -> None:
@@ -360,13 +365,13 @@ class Session:
         self._turns = _Turns()
 
     def with_cancellation(self, cancellation: Cancellation) -> Self:
-        """The same session, whose operations `cancellation` cancels."""
+        """Returns a view of this session whose operations `cancellation` can cancel."""
         other = copy.copy(self)
         other._client = self._client.with_cancellation(cancellation)
         return other
 
     def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> GetResult:
-        """Reads a key: nothing older than this session has seen of it."""
+        """Reads a key. The result is never older than what this session has already seen."""
         return self._in_turn(bucket, key, self._operations.get(bucket, key, read), Outcome.NONE)
 
     def put(
@@ -380,14 +385,14 @@ class Session:
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> PutResult:
-        """Stores a value, which supersedes what this session has seen; blindly if it has seen nothing."""
+        """Stores a value that replaces the versions this session has seen, or writes blindly if none."""
         steps = self._operations.put(
             bucket, key, value, ttl=ttl, expire_time=expire_time, keep_expiry=keep_expiry, write=write
         )
         return self._in_turn(bucket, key, steps)
 
     def delete(self, bucket: str, key: str | bytes, *, write: WriteOptions | None = None) -> PutResult:
-        """Deletes what this session has seen of a key; blindly if it has seen nothing."""
+        """Deletes the versions of a key that this session has seen, or deletes blindly if there are none."""
         return self._in_turn(bucket, key, self._operations.delete(bucket, key, write=write))
 
     def update(
@@ -403,7 +408,7 @@ class Session:
         read: ReadOptions | None = None,
         write: WriteOptions | None = None,
     ) -> UpdateResult:
-        """As `Client.update`, from nothing older than this session has seen."""
+        """Like `Client.update`, but never starts from a state older than this session has seen."""
         steps = self._operations.update(
             bucket,
             key,
@@ -420,29 +425,29 @@ class Session:
     def _in_turn(
         self, bucket: str, key: str | bytes, steps: Steps[T], unsent: Outcome = Outcome.NOT_APPLIED
     ) -> T:
-        """Carries out steps, which know what the session has seen only when it is their turn."""
+        """Runs `steps` after earlier operations on the key. The steps read the context only then."""
         client = self._client
         with self._turns.take(session_key(bucket, key)) as turn:
             with client._cancellation._covers(turn) if client._cancellation else nullcontext():
                 if not turn.wait(client._operations.settings.timeout):
                     raise KindredError(
-                        "those before it on the same key of the session took too long",
+                        "timed out waiting for the session's earlier operations on this key",
                         code=grpc.StatusCode.DEADLINE_EXCEEDED,
                         outcome=unsent,
                     )
-            # If they were cancelled it is perhaps not their turn, but then they send nothing.
+            # A canceled operation can get here before it is first in the queue, but it sends nothing.
             return client._connections.run(steps, client._cancellation)
 
 
 class _Turn(threading.Event):
-    """A place in the line for a key. Set when its turn has come, or nobody wants it any more."""
+    """A place in a key's queue. The event is set when it reaches the front or is canceled."""
 
     def cancel(self) -> None:
         self.set()
 
 
 class _Turns:
-    """A line for each key that is in use. The turn is that of the first."""
+    """A FIFO queue for each key that is in use. Only the operation at the front can run."""
 
     def __init__(self) -> None:
         self._guard = threading.Lock()
@@ -450,7 +455,7 @@ class _Turns:
 
     @contextmanager
     def take(self, key: SessionKey) -> Iterator[_Turn]:
-        """Gives a place in line, which is to be waited for, and leaves it in the end."""
+        """Joins a key's queue and yields a ticket to wait on. Leaves the queue on exit."""
         turn = _Turn()
         with self._guard:
             line = self._lines.setdefault(key, [])

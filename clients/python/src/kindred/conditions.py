@@ -1,4 +1,4 @@
-"""What becomes of a write under a condition."""
+"""The results of conditional writes."""
 
 from __future__ import annotations
 
@@ -11,21 +11,23 @@ from kindred.values import Context, GetResult, PutResult
 
 @dataclass(frozen=True, slots=True)
 class NotApplied:
-    """The condition was false, and nothing was written. Counts as false, and a `PutResult` as true::
+    """The result of a write whose condition was false. It is falsy, whereas a `PutResult` is truthy::
 
     if not client.put_if_absent("names", "captain", "ann"):
         print("taken")
     """
 
     revision: int
-    """The revision of the key: a condition for the next try."""
+    """The key's current revision, which you can use as the condition of the next attempt."""
     current: GetResult | None
-    """What the key holds, if `return_current` asked for it."""
+    """The key's current state, if `return_current` was set."""
     context: Context
-    """Covers what the key holds."""
+    """A context that covers the key's current state."""
     outcome: Outcome
-    """UNKNOWN: an earlier attempt had no answer, so it may have been applied, and superseded since. Never
-    with a revision as the condition."""
+    """UNKNOWN if an earlier attempt got no response, and so may have been applied and then overwritten.
+
+    The outcome is never UNKNOWN if the condition is a revision.
+    """
 
     def __bool__(self) -> bool:
         return False

@@ -1,7 +1,7 @@
-"""Values that merge by themselves, for the blocking client.
+"""CRDTs for the blocking client: counters, sets, flags, registers, maximums and minimums.
 
-A change says what to do ("add 1") and not what the result is. So it is one call without a read before it, and
-changes that race leave no siblings.
+A change describes an operation, such as "add 1", instead of its result. It takes one call with no
+preceding read, and concurrent changes don't create siblings.
 """
 
 from __future__ import annotations
@@ -30,9 +30,10 @@ class _DataType:
 
 
 class Counter(_DataType):
-    """A counter. What is added at the same time all counts.
+    """A counter that includes all concurrent additions.
 
-    Let threads share the object: what they add while a call is under way goes into the next one together.
+    Share one object between threads. While a call is in flight, the counter combines further additions
+    into the next call.
     """
 
     def __init__(self, field: Field, connections: Connections, cancellation: Cancellation | None) -> None:
@@ -41,7 +42,7 @@ class Counter(_DataType):
         self._last: Sum[Future[int]] | None = None
 
     def add(self, amount: int = 1) -> int:
-        """Adds to the counter, and answers its value right after that."""
+        """Adds to the counter and returns the new value."""
         amount = whole_number(amount)
         with self._lock:
             before = self._last
@@ -52,19 +53,19 @@ class Counter(_DataType):
         return total.answer.result()
 
     def subtract(self, amount: int = 1) -> int:
-        """Subtracts from the counter, and answers its value right after that."""
+        """Subtracts from the counter and returns the new value."""
         return self.add(-amount)
 
     def value(self) -> int:
-        """Reads the counter. 0 where nobody has counted."""
+        """Reads the counter. Returns 0 if it has never been changed."""
         return self._run(self._field.count())
 
     def _send(self, total: Sum[Future[int]], before: Sum[Future[int]] | None) -> None:
         try:
             if before is not None:
-                before.answer.exception()  # Waits until it is there, and does not raise it.
+                before.answer.exception()  # Waits for the previous call without raising its error.
         except BaseException:
-            # An interrupt is for this thread. Others may wait for the call, so another thread makes it.
+            # The interrupt applies only to this thread. Others may need this call, so a new thread makes it.
             threading.Thread(target=self._send, args=(total, before), daemon=True).start()
             raise
         try:
@@ -74,7 +75,7 @@ class Counter(_DataType):
         except Exception as error:
             total.answer.set_exception(error)
         except BaseException:
-            # An interrupt is for this thread. Others may wait for the same call.
+            # The interrupt applies only to this thread. Other threads that share the call get an error.
             with self._lock:
                 total.send()
             total.answer.set_exception(
@@ -88,27 +89,27 @@ class Counter(_DataType):
 
 
 class SharedSet(_DataType):
-    """A set of texts. Adding a member wins over a removal that had not seen it.
+    """A set of strings. An addition wins over a concurrent removal.
 
-    Each method is one call, however many members it is given. So are `in`, `len`, ``if tags:`` and a loop:
-    each reads the whole set. ``list(tags)`` and ``sorted(tags)`` are two calls, because they ask for the
-    length first. To ask more than once, take `members()` and ask those.
+    Each method makes one call, regardless of the number of members. `in`, `len`, ``if tags:`` and a loop
+    each make one call that reads the whole set. ``list(tags)`` and ``sorted(tags)`` make two, because they
+    get the length first. To query the set repeatedly, fetch it once with `members()`.
     """
 
     def add(self, member: str) -> None:
-        """Adds a member of 1 to 1,024 bytes of UTF-8."""
+        """Adds a member, which must be 1 to 1,024 bytes long in UTF-8."""
         self.update([member])
 
     def discard(self, member: str) -> None:
-        """Removes a member if it is there."""
+        """Removes a member if it is present."""
         self.difference_update([member])
 
     def update(self, members: Iterable[str]) -> None:
-        """Adds all these members."""
+        """Adds all the given members."""
         self._run(self._field.change_members(add=members))
 
     def difference_update(self, members: Iterable[str]) -> None:
-        """Removes all these members."""
+        """Removes all the given members."""
         self._run(self._field.change_members(remove=members))
 
     def members(self) -> frozenset[str]:
@@ -126,32 +127,35 @@ class SharedSet(_DataType):
 
 
 class Flag(_DataType):
-    """On or off. Enabling wins over a disabling that had not seen it."""
+    """A Boolean flag. Enabling it wins over a concurrent `disable`."""
 
     def enable(self) -> None:
+        """Sets the flag to true."""
         self._run(self._field.switch(True))
 
     def disable(self) -> None:
+        """Sets the flag to false."""
         self._run(self._field.switch(False))
 
     def is_enabled(self) -> bool:
-        """Reads the flag. False where nobody has enabled it."""
+        """Reads the flag. Returns False if it has never been enabled."""
         return self._run(self._field.is_on())
 
 
 class Register(_DataType):
-    """Holds what was assigned last."""
+    """A register, which holds the most recently assigned value."""
 
     def assign(self, value: ValueLike) -> None:
+        """Replaces the value of the register."""
         self._run(self._field.assign(value))
 
     def value(self) -> Value | None:
-        """Reads the register. None where nobody has assigned anything."""
+        """Reads the register. Returns None if no value has been assigned."""
         return self._run(self._field.assigned())
 
 
 class Extremum(_DataType):
-    """The largest, or the smallest, number that anybody offered."""
+    """The largest or smallest number that any client has offered."""
 
     def __init__(
         self, field: Field, connections: Connections, cancellation: Cancellation | None, extreme: Extreme
@@ -160,9 +164,9 @@ class Extremum(_DataType):
         self._extreme = extreme
 
     def offer(self, number: int) -> int:
-        """Takes a number into account, and answers the extremum right after that."""
+        """Offers a number and returns the new extremum."""
         return self._run(self._field.offer(self._extreme, number))
 
     def value(self) -> int | None:
-        """Reads the extremum. None where nobody has offered a number."""
+        """Reads the extremum. Returns None if no number has been offered."""
         return self._run(self._field.extreme(self._extreme))

@@ -1,4 +1,4 @@
-"""What can go wrong, and what that means for a write."""
+"""Errors, their reasons, and the outcomes of failed writes."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from kindred.values import Context, Version
 
 
 class Reason(enum.Enum):
-    """Why a call failed, as the server says it. docs/reference/errors.md has what to do about each."""
+    """The server's reason for a failure. See docs/reference/errors.md for how to handle each one."""
 
     UNSPECIFIED = 0
-    """The server did not say, or is newer than this client: go by the code."""
+    """The server gave no reason, or one that this client doesn't recognize. Use the status code instead."""
     NOT_ENOUGH_REPLICAS = 1
     QUORUM_TIMEOUT = 2
     REPLICA_FAILURE = 3
@@ -24,7 +24,7 @@ class Reason(enum.Enum):
     CONFLICT = 6
     TOO_MANY_SIBLINGS = 7
     TYPE_MISMATCH = 8
-    """The key holds a value that merges by itself, and the call was for one that was put; or the reverse."""
+    """The key holds a CRDT and the call expects a plain value, or vice versa."""
     REQUEST_ID_REUSED = 9
     TOO_LARGE = 10
     NODE_OVERLOADED = 13
@@ -39,12 +39,12 @@ class Reason(enum.Enum):
     OPERATION_UNKNOWN = 26
     OPERATION_RUNNING = 27
     NOT_READY = 28
-    """Not all members run the release that the request needs."""
+    """Some members don't yet run the release that the request requires."""
     RESUME_INVALID = 29
     REQUEST_FORGOTTEN = 30
-    """The write was sent again too late to know whether the first attempt was applied."""
+    """The retry came too late to determine whether the first attempt was applied."""
     WRITER_EXPIRED = 31
-    """An exact counter does not know this client any more."""
+    """An exact counter has expired its record of this client."""
 
     @classmethod
     def _missing_(cls, value: object) -> Reason:
@@ -52,19 +52,19 @@ class Reason(enum.Enum):
 
 
 class Outcome(enum.Enum):
-    """What a failed call means for the write it asked for."""
+    """Whether a write that failed may have been applied."""
 
     NONE = 0
-    """No write failed: the call was a read, or an `update` that is stored (`ConflictError.applied`)."""
+    """No write failed. The call was a read, or an `update` that is stored (`ConflictError.applied`)."""
     NOT_APPLIED = 1
     """The write did not happen and will never become visible."""
     UNKNOWN = 2
-    """The write may be there, now or later. Send it again with its request id, or ask `write_outcome`."""
+    """The write may be visible now or later. Retry it with the same request ID, or call `write_outcome`."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReplicaFailure:
-    """One replica that did not do its part."""
+    """The failure of one replica."""
 
     node_id: str
     reason: Reason
@@ -72,26 +72,26 @@ class ReplicaFailure:
 
 @dataclass(frozen=True, slots=True)
 class ErrorDetail:
-    """What the server knows about a failure."""
+    """The server's details about a failure."""
 
     reason: Reason
     outcome: Outcome
     safe_to_retry: bool
     retry_after: timedelta | None
     required: int
-    """How many replicas the level needs. 0: does not apply."""
+    """The number of replicas that the consistency level requires, or 0 if not applicable."""
     alive: int
     answered: int
     failures: tuple[ReplicaFailure, ...]
     topology_epoch: int
     context: Context | None
-    """With CONFLICT, KEY_EXISTS, TOO_MANY_SIBLINGS and TYPE_MISMATCH: the context of what is stored."""
+    """The context of the stored state. Set for CONFLICT, KEY_EXISTS, TOO_MANY_SIBLINGS and TYPE_MISMATCH."""
     field: str
-    """The path of the field that was not accepted."""
+    """The path of the rejected field."""
 
 
 class KindredError(Exception):
-    """A request failed for good, after all the attempts that were safe and in time."""
+    """A request failed, after any retries that were safe and within the timeout."""
 
     def __init__(
         self,
@@ -108,23 +108,23 @@ class KindredError(Exception):
         super().__init__(message)
         self.message = message
         self.code = code
-        """The gRPC status code: what class of failure it is."""
+        """The gRPC status code."""
         self.outcome = outcome
-        """What became of the write. Never guessed: what cannot be known is UNKNOWN."""
+        """The outcome of the write. It is UNKNOWN whenever the client can't be certain."""
         self.detail = detail
-        """What the server knows; None if it was not the server that answered."""
+        """The server's details, or None if the error didn't come from the server."""
         self.safe_to_retry = safe_to_retry
-        """Whether the same message, with the same request id, may be sent again without a second effect."""
+        """True if resending the request with the same request ID can't apply it twice."""
         self.attempts = attempts
-        """How many attempts were made. 0: the client itself refused."""
+        """The number of attempts, or 0 if the client rejected the request."""
         self.endpoint = endpoint
-        """Where the last attempt went. Empty: nowhere."""
+        """The address of the last attempt, or empty if there was none."""
         self.request_id = request_id
-        """The request id of the write, for `write_outcome`. Empty: no write, or a batch."""
+        """The write's request ID, for use with `write_outcome`. Empty for a read or a whole batch."""
 
     @property
     def reason(self) -> Reason:
-        """Why the call failed, as the server says it."""
+        """The server's reason for the failure."""
         return self.detail.reason if self.detail else Reason.UNSPECIFIED
 
     def __str__(self) -> str:
@@ -141,7 +141,7 @@ class KindredError(Exception):
 
 
 class InvalidRequestError(KindredError, ValueError):
-    """The client itself refused the request; nothing was sent."""
+    """The client rejected the request without sending it."""
 
     def __init__(self, message: str) -> None:
         super().__init__(
@@ -150,7 +150,7 @@ class InvalidRequestError(KindredError, ValueError):
 
 
 class ClientClosedError(KindredError):
-    """The client, or the pipeline, has been closed."""
+    """The client or pipeline is closed."""
 
     def __init__(
         self,
@@ -173,7 +173,7 @@ class ClientClosedError(KindredError):
 
 
 class ConflictError(KindredError):
-    """`update` met siblings that it could not resolve, or others wrote first until time was over."""
+    """`update` couldn't resolve siblings, or other clients kept writing first until the timeout."""
 
     def __init__(
         self, message: str, *, versions: tuple[Version, ...], context: Context, applied: bool = False
@@ -181,15 +181,15 @@ class ConflictError(KindredError):
         super().__init__(
             message,
             code=grpc.StatusCode.FAILED_PRECONDITION,
-            # Neither outcome of a failed write is true of one that is stored.
+            # A stored write is neither NOT_APPLIED nor UNKNOWN.
             outcome=Outcome.NONE if applied else Outcome.NOT_APPLIED,
             safe_to_retry=not applied,
         )
         self.versions = versions
-        """The versions that raced. Merge them, and put the result with `context`."""
+        """The siblings. Merge them and put the result with `context`."""
         self.context = context
         self.applied = applied
-        """Whether the change is stored, beside the others. Merge `versions` then, and do not repeat it."""
+        """True if the change is stored as one of the siblings. If so, merge `versions` and don't retry."""
 
     @property
     def reason(self) -> Reason:

@@ -1,4 +1,4 @@
-"""How requests are carried out. What is left out is as the bucket says."""
+"""Request options. An omitted option defaults to the bucket's setting."""
 
 from __future__ import annotations
 
@@ -13,57 +13,57 @@ if TYPE_CHECKING:
 
 
 class Consistency(enum.Enum):
-    """How many of the N replicas of a key must answer. QUORUM reads see all that QUORUM writes stored."""
+    """How many of a key's N replicas must respond. QUORUM reads see all successful QUORUM writes."""
 
     ANY = 1
-    """Writes only: one replica, or one hint stored durably for a replica that is away."""
+    """For writes only. Requires one replica, or one durably stored hint for an unavailable replica."""
     ONE = 2
     TWO = 3
     THREE = 4
     QUORUM = 5
-    """A majority. Reads from here on repair what was behind before they answer."""
+    """A majority of the replicas. Reads at this level or higher repair stale replicas before returning."""
     ALL = 6
     LOCAL_ONE = 7
     LOCAL_QUORUM = 8
     EACH_QUORUM = 9
     LINEARIZABLE = 10
-    """What linearizable buckets always do, and others never."""
+    """The level of every operation in a linearizable bucket. Other buckets don't support it."""
 
 
 class Durability(enum.Enum):
-    """What a replica must have done with a write before its acknowledgement counts."""
+    """How durably a replica must store a write before its acknowledgment counts."""
 
     BUFFERED = 1
-    """Handed to the operating system."""
+    """The write has been passed to the operating system."""
     SYNC_ONE = 2
-    """One of the acknowledging replicas has forced it to disk."""
+    """One of the acknowledging replicas has synced the write to disk."""
     SYNC_QUORUM = 3
-    """All that count have."""
+    """Every replica that counts toward the consistency level has synced the write to disk."""
 
 
 class OnConflict(enum.Enum):
-    """What a read does when the key holds several versions."""
+    """How a read handles siblings."""
 
     RETURN_ALL = 1
     PICK_LATEST = 2
-    """Answer the one written last. The context still covers all of them."""
+    """Returns the most recently written version. The context still covers all versions."""
     FAIL = 3
-    """Answer none: an error with the reason CONFLICT, and the context in its detail."""
+    """Fails with the reason CONFLICT. The error's detail contains the context."""
 
 
 class Blind(enum.Enum):
-    """What a write without a context does to what the key already holds."""
+    """How a write without a context treats the existing versions."""
 
     OVERWRITE = 1
-    """Supersede what the coordinating replica holds."""
+    """Replaces the versions that the coordinating replica holds."""
     ADD_SIBLING = 2
-    """Keep everything, add one version."""
+    """Keeps the existing versions and adds a sibling."""
     REJECT = 3
-    """Refuse with the reason KEY_EXISTS if the coordinating replica holds a value. This is no lock."""
+    """Fails with the reason KEY_EXISTS if the coordinating replica holds a value. Don't use it as a lock."""
 
 
 class Handoff(enum.Enum):
-    """Whether a write counts nodes that stand in for replicas that are away."""
+    """Whether fallback nodes count toward the consistency level of a write."""
 
     STRICT = 1
     SLOPPY = 2
@@ -71,119 +71,122 @@ class Handoff(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class ReadOptions:
-    """How a read is carried out."""
+    """Options for a read."""
 
     consistency: Consistency | int | None = None
-    """A level, or a number of replicas. None: the default of the bucket."""
+    """A consistency level or a number of replicas. Defaults to the bucket's setting."""
     min_context: Context | None = None
-    """Answer nothing older than this; fail with CONTEXT_NOT_REACHED rather."""
+    """The oldest acceptable state. The read fails with CONTEXT_NOT_REACHED instead of returning older data.
+    """
     on_conflict: OnConflict | None = None
     omit_data: bool = False
-    """Leave the data out of the answer: only versions, context and report."""
+    """If true, the response has only the versions, context and report, without the data."""
     fallback: Sequence[Consistency] = ()
-    """Weaker levels to accept, in this order, if the one asked for cannot be met."""
+    """Weaker levels to accept, in order, if the requested level can't be met."""
 
 
 @dataclass(frozen=True, slots=True)
 class WriteOptions:
-    """How a write is carried out."""
+    """Options for a write."""
 
     consistency: Consistency | int | None = None
-    """A level, or a number of replicas. None: the default of the bucket."""
+    """A consistency level or a number of replicas. Defaults to the bucket's setting."""
     handoff: Handoff | None = None
     durability: Durability | None = None
     request_id: bytes | None = None
-    """16 random bytes, the same for every retry of one logical write. None: the client makes one."""
+    """16 random bytes that stay the same across retries of a write. By default, the client generates them."""
 
 
 class DataTypeOptions(TypedDict, total=False):
-    """How a value that merges by itself is reached and changed."""
+    """Options for counters, sets and other CRDTs."""
 
     path: str | Sequence[str]
-    """The field of the key, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes.
-    Default: the key's own value."""
+    """The path of a nested field, outermost name first. Defaults to the key's top-level value.
+
+    A path has up to 8 names of 1 to 255 bytes each.
+    """
     ttl: timedelta | None
-    """How long the value lives if a change creates it. Default: as the bucket says."""
+    """The TTL of the value if a change creates it. Defaults to the bucket's setting."""
     read: ReadOptions | None
     write: WriteOptions | None
-    """Each change has a request id of its own, whatever stands here."""
+    """The write options. `request_id` is ignored, because each change gets its own ID."""
 
 
 class RangeOptions(TypedDict, total=False):
-    """Some keys of a bucket, or of a group in it. What is left out is no bound.
+    """A range of keys in a bucket or group. An omitted bound leaves the range open.
 
-    Those of a bucket are its keys without a group.
+    A range in a bucket doesn't include the keys in its groups.
     """
 
     prefix: str | bytes
-    """Only keys that begin with this."""
+    """Selects only keys with this prefix."""
     start: str | bytes
-    """Only this key and those after it, byte by byte."""
+    """The inclusive lower bound, in byte order."""
     end: str | bytes
-    """Only keys before this one."""
+    """The exclusive upper bound, in byte order."""
 
 
 class CountOptions(RangeOptions, total=False):
-    """Which keys to count, and how to read them."""
+    """Options for `count`."""
 
     read: ReadOptions | None
 
 
 class ScanOptions(CountOptions, total=False):
-    """Which keys to find, and how to read them."""
+    """Options for `scan` and `scan_values`."""
 
     limit: int | None
-    """End after so many keys."""
+    """The maximum number of keys to return."""
     reverse: bool
-    """The last key first. Only in a group: other keys come in no useful order."""
+    """Returns keys in descending order. Requires a group, because other keys have no useful order."""
     resume_token: str | None
-    """Go on where another scan of the same keys ended."""
+    """Resumes an earlier scan of the same keys."""
 
 
 class WatchOptions(RangeOptions, total=False):
-    """What to follow. Neither a key nor a range: the whole bucket or group."""
+    """Options for `watch`. Without a key or a range, the watch covers the whole bucket or group."""
 
     key: str | bytes | None
-    """Only this key. Not together with a range."""
+    """Watches a single key. Can't be combined with a range."""
     include_current: bool
-    """First what there is, and again after every gap."""
+    """Delivers the current state of the keys at the start and after every gap."""
     omit_data: bool
-    """Leave the data of values out."""
+    """Omits the data of values."""
     resume_token: str | None
-    """Go on where another watch of the same keys ended. Default: from now on."""
+    """Resumes an earlier watch of the same keys. By default, the watch starts at the current time."""
 
 
 class PutIfAbsentOptions(TypedDict, total=False):
-    """How to put a value where none is. When it expires, as with `put`."""
+    """Options for `put_if_absent`. The expiration options work as in `put`."""
 
     ttl: timedelta | None
     expire_time: datetime | None
     keep_expiry: bool
     return_current: bool
-    """If the condition is false, answer what the key holds, too."""
+    """If the condition is false, also returns the key's current state."""
     request_id: bytes | None
-    """As `WriteOptions.request_id`."""
+    """See `WriteOptions.request_id`."""
 
 
 class CompareAndDeleteOptions(TypedDict, total=False):
-    """What must be true for a write to happen: one of the first four."""
+    """Options for `compare_and_delete`. Set exactly one of `absent`, `present`, `revision` and `data`."""
 
     absent: bool
-    """The key has no value."""
+    """Requires that the key has no value."""
     present: bool
-    """The key has a value."""
+    """Requires that the key has a value."""
     revision: int | None
-    """Nobody has written the key since the answer that had this revision."""
+    """Requires that the key hasn't been written since the response that had this revision."""
     data: bytes | str | None
-    """The value has exactly this data. It may have been another in between."""
+    """Requires that the value has exactly this data. The value may have changed and then changed back."""
     return_current: bool
-    """If the condition is false, answer what the key holds, too."""
+    """If the condition is false, also returns the key's current state."""
     request_id: bytes | None
-    """As `WriteOptions.request_id`."""
+    """See `WriteOptions.request_id`."""
 
 
 class CompareAndSetOptions(CompareAndDeleteOptions, total=False):
-    """What must be true for a value to be stored, and when it expires: as with `put`."""
+    """Options for `compare_and_set`: one condition, plus expiration options that work as in `put`."""
 
     ttl: timedelta | None
     expire_time: datetime | None
@@ -192,7 +195,7 @@ class CompareAndSetOptions(CompareAndDeleteOptions, total=False):
 
 @dataclass(frozen=True, slots=True)
 class Tls:
-    """Talk TLS. All three are PEM; without `ca` the roots of gRPC are trusted."""
+    """TLS settings in PEM format. Without `ca`, the client trusts gRPC's default root certificates."""
 
     ca: bytes | None = None
     certificate: bytes | None = None

@@ -1,4 +1,4 @@
-"""The blocking client's pipeline: many operations in flight, from as many threads as you like."""
+"""The blocking client's pipeline, which any number of threads can share."""
 
 from __future__ import annotations
 
@@ -29,16 +29,16 @@ if TYPE_CHECKING:
 
 
 class Pipeline:
-    """Sends operations without waiting for the ones before; what is ready together travels together.
+    """Sends operations without waiting for earlier results, and combines ready operations into one message.
 
-    Each method answers a future at once, or as soon as fewer than `in_flight` operations are under way.
-    Operations are independent of each other, also those on one key: wait for a put before a get that is to
-    see it. The futures cannot be cancelled.
+    Each method returns a future as soon as fewer than `in_flight` operations are pending. Operations are
+    unordered, even on the same key, so wait for a put before you send a get that must see it. The futures
+    can't be canceled.
     """
 
     def __init__(self, connections: Connections, operations: Operations, in_flight: int = IN_FLIGHT) -> None:
         if in_flight < 1:
-            raise InvalidRequestError(f"in_flight is at least 1, not {in_flight}")
+            raise InvalidRequestError(f"in_flight must be at least 1, got {in_flight}")
         self._connections = connections
         self._operations = operations
         self._requests = operations.requests
@@ -46,7 +46,6 @@ class Pipeline:
         self._core: PipelineCore[Future[Any]] = PipelineCore(operations)
         lock = threading.Lock()
         self._lock = lock
-        # Three things to wait for, under one lock.
         self._room = threading.Condition(lock)
         self._work = threading.Condition(lock)
         self._ticks = threading.Condition(lock)
@@ -56,7 +55,7 @@ class Pipeline:
         self._start(self._keep_time, "clock")
 
     def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> Future[GetResult]:
-        """As `Client.get`."""
+        """Submits a read. See `Client.get`."""
         request = self._requests.get(bucket, key, read)
         return self._submit(kv_pb2.Operation(get=request), request, _pipeline.get_result)
 
@@ -73,7 +72,7 @@ class Pipeline:
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> Future[PutResult]:
-        """As `Client.put`."""
+        """Submits a put. See `Client.put`."""
         request = self._requests.put(bucket, key, value, context, blind, ttl, expire_time, keep_expiry, write)
         return self._submit(kv_pb2.Operation(put=request), request, _pipeline.put_result)
 
@@ -86,7 +85,7 @@ class Pipeline:
         blind: Blind | None = None,
         write: WriteOptions | None = None,
     ) -> Future[PutResult]:
-        """As `Client.delete`."""
+        """Submits a delete. See `Client.delete`."""
         request = self._requests.delete(bucket, key, context, blind, write)
         return self._submit(kv_pb2.Operation(delete=request), request, _pipeline.delete_result)
 
@@ -100,12 +99,12 @@ class Pipeline:
         context: Context | None = None,
         write: WriteOptions | None = None,
     ) -> Future[TouchResult]:
-        """As `Client.touch`."""
+        """Submits a touch. See `Client.touch`."""
         request = self._requests.touch(bucket, key, ttl, expire_time, context, write)
         return self._submit(kv_pb2.Operation(touch=request), request, _pipeline.touch_result)
 
     def close(self) -> None:
-        """Takes no more operations, and waits until all have their result."""
+        """Stops accepting operations and waits for the pending ones to complete."""
         with self._lock:
             self._closed = True
             while self._core.outstanding:
@@ -157,7 +156,7 @@ class Pipeline:
         thread.start()
 
     def _groups(self, lane: Lane[Future[Any]]) -> Iterator[kv_pb2.PipelineRequest]:
-        """What gRPC writes to a stream, on a thread of its own: it asks for more when the last is written."""
+        """Yields the requests of a stream. gRPC pulls the next one on its own thread after each write."""
         while True:
             with self._lock:
                 while (group := self._core.next_group(lane)) is None:
@@ -167,7 +166,7 @@ class Pipeline:
             yield group
 
     def _serve(self, lane: Lane[Future[Any]]) -> None:
-        """The life of a stream."""
+        """Runs a stream until it ends."""
         try:
             metadata = self._connections.metadata
         except Exception as error:
@@ -182,7 +181,7 @@ class Pipeline:
         _resolve(settled)
 
     def _read(self, lane: Lane[Future[Any]], metadata: Metadata) -> Failure | None:
-        """Opens a stream, and reads what it answers. Answers how it failed; None: it ended in good order."""
+        """Opens a stream and reads its responses. Returns its failure, or None if it ended cleanly."""
         lane.is_outdated = lambda: self._connections.metadata != metadata
         try:
             stream = self._connections.methods(lane.endpoint)["Pipeline"]
@@ -203,12 +202,12 @@ class Pipeline:
         except grpc.RpcError as error:
             return from_rpc_error(error)
         except (ClientClosedError, ValueError) as error:
-            # What gRPC raises for a channel that is closed.
+            # gRPC raises ValueError if the channel is closed.
             return Failure(grpc.StatusCode.CANCELLED, "the client is closed", cause=error)
         return None
 
     def _learn_placement(self, bucket: str) -> None:
-        # The caller's token function may fail, or the client be closed. Operations find their way without.
+        # The token function may raise, or the client may be closed. Operations work without a placement.
         with suppress(Exception):
             self._connections.run(self._operations.learn_placement(bucket), None)
 
@@ -230,7 +229,7 @@ class Pipeline:
 
 
 def _resolve(settled: list[Settled[Future[Any]]]) -> None:
-    # Not under the lock: whoever waits for a future may do as they please.
+    # Call this without holding the lock, because the futures' callbacks can run arbitrary code.
     for each in settled:
         if each.error is None:
             each.sink.set_result(each.result)

@@ -1,8 +1,9 @@
-"""Resolvers: functions that make one value of several that raced.
+"""Resolvers, which merge the siblings of a key into one value.
 
-A resolver is given all versions that raced, deletions among them, and answers the value to keep, or None for
-none. It must not depend on the order of the versions, nor on which of them were resolved before: it is to be
-commutative, associative and idempotent, which `kindred.testing.check_resolver` checks.
+A resolver receives all siblings, including deletions, and returns the value to keep or None for no value.
+Its result must not depend on the order of the siblings or on which of them were merged earlier. In other
+words, it must be commutative, associative and idempotent. Use `kindred.testing.check_resolver` to test
+this.
 """
 
 from __future__ import annotations
@@ -14,25 +15,25 @@ from typing import TypeAlias
 from kindred.values import Value, ValueLike, Version
 
 Resolver: TypeAlias = Callable[[Sequence[Version]], ValueLike | None]
-"""Makes one value, or None for absence, of the versions that raced."""
+"""A function that merges siblings into one value, or returns None for no value."""
 
 
 def last_writer(versions: Sequence[Version]) -> Value | None:
-    """Keeps what was written last, ties decided by dot. What the others wrote is lost."""
+    """Keeps the most recently written version and discards the rest. Breaks ties by dot."""
     return max(versions, key=lambda version: (version.written_at, version.dot)).value
 
 
 def json_set_union(versions: Sequence[Version]) -> Value | None:
-    """Unites JSON arrays as sets: nothing that anybody added is lost. Deletions count as empty.
+    """Merges JSON arrays as sets, so that no addition is lost. A deletion counts as an empty set.
 
-    The result is a sorted JSON array. As with any union, what one writer removed and another still had
-    comes back.
+    The result is a sorted JSON array. As with any union, a member that one writer removed reappears if
+    another sibling still contains it.
     """
     values = [version.value for version in versions if version.value is not None]
     if not values:
         return None
     members = {_canonical(member) for value in values for member in _array(value)}
-    # The texts of the members are in order, so equal sets are equal bytes whoever united them.
+    # Sort the serialized members, so that every client encodes equal sets as the same bytes.
     text = "[" + ",".join(sorted(members)) + "]"
     return Value(text.encode(), "application/json", _joined_metadata(values))
 
@@ -40,7 +41,7 @@ def json_set_union(versions: Sequence[Version]) -> Value | None:
 def _array(value: Value) -> list[object]:
     members = json.loads(value.data)
     if not isinstance(members, list):
-        raise ValueError(f"json_set_union resolves JSON arrays, not {type(members).__name__}")
+        raise ValueError(f"json_set_union requires JSON arrays, got {type(members).__name__}")
     return members
 
 

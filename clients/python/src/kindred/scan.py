@@ -1,4 +1,4 @@
-"""Finding the keys of a bucket, a group or a range."""
+"""Scans the keys of a bucket, a group or a range."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ COUNT = kv_pb2.ScanRequest.CONTENT_COUNT
 
 
 class ScanProgress(NamedTuple):
-    """How far a scan is, with the parts of it before the token that it went on from."""
+    """The progress of a scan. A resumed scan includes the progress before its resume token."""
 
     fraction: float
-    """How much of the bucket is done, from 0 to 1."""
+    """The fraction of the bucket that has been scanned, from 0 to 1."""
     keys: int
-    """How many keys were found."""
+    """The number of keys found."""
     size: int
-    """The bytes of these keys, and of their values if the scan yields them."""
+    """The size of those keys in bytes, including their values if the scan yields values."""
 
 
 def scan_request(
@@ -36,9 +36,9 @@ def scan_request(
 ) -> kv_pb2.ScanRequest:
     limit, read = options.get("limit"), options.get("read")
     if limit is not None and limit < 1:
-        raise InvalidRequestError(f"limit is at least 1, not {limit}")
+        raise InvalidRequestError(f"limit must be at least 1, got {limit}")
     if read is None and operations.settings.read is not None:
-        # All keys are read at one level, so that defaults for single keys do not count.
+        # Inherit only the consistency level. The other defaults are meant for single-key reads.
         read = ReadOptions(operations.settings.read.consistency)
     return kv_pb2.ScanRequest(
         range=key_range(bucket, options),
@@ -51,12 +51,12 @@ def scan_request(
 
 
 class BaseScan(ResumedStream[R]):
-    """Keys, each once: those of a group in the order of their bytes, others in no useful order.
+    """A scan that yields each key once. Keys in a group are in byte order, and other keys are unordered.
 
-    `get`, `delete` and all others take them, with the bucket or the group that was searched. Nothing is read
-    while the loop does not ask for more.
+    You can pass the keys to `get`, `delete` and other methods with the bucket or group that you scanned.
+    The scan reads more keys only as the loop consumes them.
 
-    Another loop goes on from `resume_token`. After the last key of a scan with a `limit`, none comes again.
+    A new loop continues from `resume_token`. If a scan reached its `limit`, resuming it repeats no keys.
     """
 
     _method = "Scan"
@@ -65,7 +65,7 @@ class BaseScan(ResumedStream[R]):
     def __init__(self, operations: Operations, request: kv_pb2.ScanRequest) -> None:
         super().__init__(operations, request)
         self.done = False
-        """Whether all keys were found."""
+        """True if the scan has found all keys."""
         self.progress = ScanProgress(0.0, 0, 0)
 
     def _items_of(self, message: kv_pb2.ScanResponse) -> Iterable[Any]:

@@ -1,12 +1,12 @@
-"""For tests of your own code: whether a resolver keeps the laws that make its order of work irrelevant.
+"""Test helpers that check whether a resolver is commutative, associative and idempotent.
 
     from kindred.testing import check_resolver
 
     def test_carts_merge():
         check_resolver(merge_carts, [b'["milk"]', b'["eggs"]', b'["milk","tea"]'])
 
-Siblings are resolved by whoever comes first, two at a time or all at once, and perhaps by two clients at the
-same time. Only a commutative, associative and idempotent resolver ends at the same value on all those ways.
+Any client can merge siblings, in pairs or all at once, and two clients can do so concurrently. A resolver
+produces the same value in all these cases only if it obeys the three laws.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
 
 Values: TypeAlias = Sequence[ValueLike]
-"""Examples of what writers may store."""
+"""Sample values that writers might store."""
 
 _BEGIN = datetime(2026, 1, 1, tzinfo=timezone.utc)
 _SIBLINGS_MAX = 4
 
 
 class ResolverLawError(AssertionError):
-    """A counterexample: versions for which the resolver breaks a law."""
+    """A counterexample that shows that a resolver violates a law."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class ResolverLawError(AssertionError):
         other: Value | None,
     ) -> None:
         self.law = law
-        """``commutative``, ``associative`` or ``idempotent``."""
+        """The violated law: ``commutative``, ``associative`` or ``idempotent``."""
         self.versions = tuple(versions)
         names = "\n".join(
             f"  {name} = {_show(version.value)}" for name, version in zip("abcd", versions, strict=False)
@@ -62,17 +62,17 @@ def check_resolver(
     cases: int = 300,
     seed: int = 0,
 ) -> None:
-    """Raises `ResolverLawError` with a counterexample if it finds one among generated siblings.
+    """Tests a resolver with generated siblings. Raises `ResolverLawError` if it finds a counterexample.
 
-    :param values: examples of values, from which siblings are drawn, deletions and equal times of writing
-        among them; or a Hypothesis strategy for values, whose counterexamples come out small.
-    :param cases: how many sets of siblings to try.
-    :param seed: of the draw from examples.
+    :param values: sample values or a Hypothesis strategy for values. The generated siblings also include
+        deletions and equal timestamps. With a strategy, Hypothesis shrinks the counterexample.
+    :param cases: the number of sibling sets to try.
+    :param seed: the random seed for choosing from the sample values.
     """
     if isinstance(values, Sequence):
         examples: list[ValueLike | None] = [*values, None]
         if len(examples) < 3:
-            raise ValueError("a resolver needs at least two values to be tried with")
+            raise ValueError("check_resolver requires at least two sample values")
         chance = random.Random(seed)
         for _ in range(cases):
             drawn = [chance.choice(examples) for _ in range(chance.randint(2, _SIBLINGS_MAX))]
@@ -96,7 +96,7 @@ def _check_strategy(resolver: Resolver, values: SearchStrategy[ValueLike], cases
 
 
 def _check_case(resolver: Resolver, drawn: Sequence[tuple[ValueLike | None, int]]) -> None:
-    """`drawn`: values, None for a deletion, and the second in which each was written."""
+    """Checks the laws for (value, second of writing) pairs. A value of None is a deletion."""
     versions = [
         Version(
             None if value is None else _wire.value_of(value),
@@ -108,10 +108,10 @@ def _check_case(resolver: Resolver, drawn: Sequence[tuple[ValueLike | None, int]
     ]
 
     def resolve(*siblings: Version) -> Version:
-        """What is stored once these are resolved. It was written no earlier than the last of them."""
+        """Returns the merged version, which has the timestamp of the latest sibling."""
         last = max(siblings, key=lambda version: (version.written_at, version.dot))
         if all(version.deleted for version in siblings):
-            return last  # Without a value there is nothing to resolve.
+            return last  # All siblings are deletions, so there is nothing to merge.
         value = resolver(siblings)
         return last._replace(value=None if value is None else _wire.value_of(value))
 

@@ -1,6 +1,6 @@
-"""What is stored under a key, and what reads and writes answer.
+"""Stored values and the results of reads and writes.
 
-A read answers one of three things, made to be told apart with ``match``::
+A read returns one of three types, which you can distinguish with ``match``::
 
     match client.get("carts", "ann"):
         case Found(value):
@@ -8,7 +8,7 @@ A read answers one of three things, made to be told apart with ``match``::
         case Conflict(versions):
             print(len(versions), "siblings")
         case Absent():
-            print("nothing there")
+            print("not found")
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _set = object.__setattr__
 
 @dataclass(frozen=True, slots=True)
 class Value:
-    """What a client stores under a key: bytes, and what they are."""
+    """The data that is stored under a key, with its content type and metadata."""
 
     data: bytes
     content_type: str = ""
@@ -35,17 +35,18 @@ class Value:
 
 
 ValueLike: TypeAlias = Value | bytes | str
-"""What may be given where a value is wanted. Text is stored as UTF-8."""
+"""Any type that is accepted as a value. A string is stored as UTF-8."""
 
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """What somebody has seen of one key, as an opaque token of at most 4 KiB.
+    """An opaque token of up to 4 KiB that records which versions of a key a client has seen.
 
-    Comes with every answer, also with `Absent`. Give it to the next write of that key, which then
-    supersedes exactly what was seen, or as `ReadOptions.min_context` to read nothing older. It is valid
-    only for its key and cluster, but anywhere and at any time: ``bytes(context)`` may travel in a message
-    or a form, and ``Context(token)`` brings it back.
+    Every result has a context, including `Absent`. Pass it to the next write of the key to replace exactly
+    those versions, or set it as `ReadOptions.min_context` to avoid reading an older state.
+
+    A context is valid only for its key and cluster, but any client can use it at any time. To put it in a
+    message or a form, serialize it with ``bytes(context)`` and restore it with ``Context(token)``.
     """
 
     token: bytes
@@ -58,7 +59,7 @@ class Context:
 
 
 class Dot(NamedTuple):
-    """The name of one write, given by the replica that coordinated it and never used again."""
+    """The unique identifier of a write. The coordinating replica assigns it and never reuses it."""
 
     replica: int
     epoch: int
@@ -69,25 +70,25 @@ class Version(NamedTuple):
     """One of the concurrent versions ("siblings") of a key."""
 
     value: Value | None
-    """What was put. None: the key was deleted, or the value has expired."""
+    """The stored value, or None if the key was deleted or the value has expired."""
     dot: Dot
     clock: tuple[Dot, ...]
-    """What its writer had seen; an entry stands for the counters from 1 to its own."""
+    """The vector clock of the writes that the writer had seen. An entry covers counters 1 to `counter`."""
     written_at: datetime
-    """By the hybrid clock of the replica that made it, in UTC. Says nothing of the order of versions."""
+    """The coordinating replica's hybrid clock time, in UTC. It doesn't indicate the order of versions."""
     expire_time: datetime | None = None
 
     @property
     def deleted(self) -> bool:
-        """Whether this is a deletion, or a value that has expired."""
+        """True if this version is a deletion or an expired value."""
         return self.value is None
 
     def supersedes(self, other: Version) -> bool:
-        """Whether the writer of this version had seen `other`. If neither has seen the other, they raced."""
+        """Returns True if this version's writer had seen `other`. Siblings don't supersede each other."""
         return self.has_seen(other.dot)
 
     def has_seen(self, dot: Dot) -> bool:
-        """Whether the writer of this version had seen the write with this name."""
+        """Returns True if this version's writer had seen the write that `dot` identifies."""
         return any(
             seen.replica == dot.replica and seen.epoch == dot.epoch and seen.counter >= dot.counter
             for seen in self.clock
@@ -95,10 +96,10 @@ class Version(NamedTuple):
 
 
 class ReadReport(NamedTuple):
-    """How a read came to its answer."""
+    """Details about how a read was served."""
 
     achieved: Consistency | None
-    """The level that was met. None if a number of replicas was asked for."""
+    """The consistency level that was met, or None if the request specified a number of replicas."""
     replicas_asked: int
     replicas_answered: int
     replicas_agreed: int
@@ -108,30 +109,30 @@ class ReadReport(NamedTuple):
 
 
 class WriteReport(NamedTuple):
-    """How far a write had come when it was answered. It goes on to all replicas afterwards."""
+    """The progress of a write at the time of the response. It continues to all replicas afterward."""
 
     achieved: Consistency | None
-    """The level that was met. None if a number of replicas was asked for."""
+    """The consistency level that was met, or None if the request specified a number of replicas."""
     acked: int
     hinted: int
     synced: int
     replayed: bool
-    """The request id was known already: this is the answer of the earlier attempt."""
+    """True if the server recognized the request ID and returned the result of an earlier attempt."""
     coordinator: str
     topology_epoch: int
 
 
 class Found:
-    """The key has one value. Immutable."""
+    """The result of reading a key that has one value. Instances are immutable."""
 
-    # Most readers want the value alone. To make the rest takes longer than that: it is made when asked for.
+    # Most callers need only the value, so the more expensive version and report are built lazily.
     __slots__ = ("_report", "_version", "context", "revision", "value")
     __match_args__ = ("value", "version", "context", "report", "revision")
 
     value: Value
     context: Context
     revision: int | None
-    """Names this state of the key, and grows with every write. None: the bucket is not linearizable."""
+    """The key's revision, which increases with every write. None if the bucket isn't linearizable."""
     _version: Version | Callable[[], Version]
     _report: ReadReport | Callable[[], ReadReport]
 
@@ -151,7 +152,7 @@ class Found:
 
     @property
     def version(self) -> Version:
-        """The version that has the value."""
+        """The version that holds the value."""
         version = self._version
         if not isinstance(version, Version):
             version = version()
@@ -160,7 +161,7 @@ class Found:
 
     @property
     def report(self) -> ReadReport:
-        """How the read came to it."""
+        """Details about how the read was served."""
         report = self._report
         if not isinstance(report, ReadReport):
             report = report()
@@ -171,10 +172,10 @@ class Found:
         return self.value, self.version, self.context, self.report, self.revision
 
     def __setattr__(self, name: str, value: object) -> None:
-        raise AttributeError(f"{name} of what was found cannot be set")
+        raise AttributeError(f"cannot set {name}: Found is immutable")
 
     def __delattr__(self, name: str) -> None:
-        raise AttributeError(f"{name} of what was found cannot be deleted")
+        raise AttributeError(f"cannot delete {name}: Found is immutable")
 
     def __eq__(self, other: object) -> bool:
         return self._fields() == other._fields() if isinstance(other, Found) else NotImplemented
@@ -191,99 +192,107 @@ class Found:
 
 
 class Conflict(NamedTuple):
-    """Several versions raced. Merge them, and put the result with `context`; or use `update`."""
+    """The result of reading a key with siblings. Put the merged value with `context`, or use `update`."""
 
     versions: tuple[Version, ...]
-    """Sorted by dot; at least one has a value. A deletion that raced is shown beside the values."""
+    """The siblings, sorted by dot. They include concurrent deletions, but at least one has a value."""
     context: Context
     report: ReadReport
     revision: None = None
-    """In linearizable buckets nothing races."""
+    """Always None, because keys in linearizable buckets never have siblings."""
 
 
 class Absent(NamedTuple):
-    """Never written, deleted or expired. The context lets the next put supersede the deletion."""
+    """The result of reading a key that was never written, was deleted or has expired.
+
+    Pass the context to the next put, so that it supersedes the deletion.
+    """
 
     context: Context
     report: ReadReport
     revision: int | None = None
-    """As `Found.revision`. 0: the key was never written."""
+    """See `Found.revision`. The revision is 0 if the key was never written."""
 
 
 GetResult: TypeAlias = Found | Conflict | Absent
 
 
 class Merged(NamedTuple):
-    """A counter, a set or another value that merges by itself: what a scan or a watch tells of it."""
+    """A counter, a set or another CRDT, as a scan or a watch returns it."""
 
     value: types_pb2.MergedValue
-    """As the API describes it: ``value.count``, for example."""
+    """The protobuf message. For example, a counter's value is ``value.count``."""
     context: Context
 
 
 KeyState: TypeAlias = GetResult | Merged
-"""What a key holds. Its `report` says nothing."""
+"""The state of a key in a scan or a watch. Its `report` isn't meaningful."""
 
 
 class PutResult(NamedTuple):
-    """A put or a delete is stored."""
+    """The result of a successful put or delete."""
 
     context: Context
-    """Covers this write and what it superseded."""
+    """A context that covers this write and the versions that it replaced."""
     dot: Dot
-    """The name of the version that this write made."""
+    """The identifier of the version that this write created."""
     versions_held: int
-    """How many versions the replica held right after: more than 1, the write raced. 0: not known."""
+    """The number of versions on the replica after the write, or 0 if unknown. More than 1 means siblings."""
     report: WriteReport
     revision: int | None = None
-    """What this write has made of the key's revision. None: the bucket is not linearizable."""
+    """The key's revision after this write, or None if the bucket isn't linearizable."""
 
 
 @dataclass(frozen=True, slots=True)
 class TouchResult:
-    """The expiry is changed, or there was nothing to change."""
+    """The result of `touch`."""
 
     applied: bool
-    """False: the key was absent, and nothing was written."""
+    """False if the key was absent, in which case nothing was written."""
     context: Context
     report: WriteReport | None
-    """None when not applied."""
+    """None if the touch wasn't applied."""
 
 
 class WriteStatus(enum.Enum):
-    """What is known of a write that was asked about by its request id."""
+    """The status of a write that was looked up by its request ID."""
 
     APPLIED = 1
-    """The write has happened."""
+    """The write was applied."""
     NOT_SEEN = 2
-    """None of the replicas asked holds it. It may be on its way, or superseded. At ALL, and if nobody has
-    written the key since, it was not applied."""
+    """None of the queried replicas holds the write. It may still be in flight, or may have been replaced.
+
+    If the level was ALL and the key hasn't been written since, the write wasn't applied.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class WriteOutcome:
-    """What became of one write."""
+    """The result of `write_outcome`."""
 
     status: WriteStatus
     dot: Dot | None
-    """The name of the version that it made, if it was applied."""
+    """The identifier of the version that the write created, if it was applied."""
     context: Context
 
 
 @dataclass(frozen=True, slots=True)
 class UpdateResult:
-    """What `update` left behind."""
+    """The result of `update`."""
 
     value: Value | None
-    """The value now stored; None: there is none."""
+    """The stored value, or None if the key has no value."""
     context: Context
     versions_held: int
-    """How many versions the key held. More than 1: there is no resolver, or others are merging them, or time
-    ran out and the next update will merge them. 0: not known, or nothing was written."""
+    """The number of versions that the key held, or 0 if the number is unknown or nothing was written.
+
+    It exceeds 1 if there is no resolver, if another client is merging the siblings, or if the update timed
+    out and left them for the next update.
+    """
 
 
 def versions_of(result: GetResult) -> Sequence[Version]:
-    """The versions in an answer, whichever it is."""
+    """Returns the versions in any read result."""
     match result:
         case Found(version=version):
             return (version,)

@@ -1,4 +1,4 @@
-"""Following what changes in a key, a range, a group or a bucket."""
+"""Watches a key, a range, a group or a bucket for changes."""
 
 from __future__ import annotations
 
@@ -22,26 +22,28 @@ class Changed:
 
     key: bytes
     state: KeyState
-    """What it holds now, siblings included; `Absent`: it was deleted. Not each state in between, and perhaps
-    the same again."""
+    """The key's current state, including siblings, or `Absent` if the key was deleted.
+
+    A watch can skip intermediate states and can deliver the same state twice.
+    """
     replayed: bool = False
-    """Told again, because another replica is followed now: you may have had newer states of the key."""
+    """True if the watch resent this state after switching replicas. You may have seen newer states."""
 
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """Changes before this may be missing.
+    """A notice that the watch may have missed earlier changes.
 
-    With `include_current` all that exists follows, and what has not come again until `Synced` is gone.
-    Without it, read the keys once `Synced` has come.
+    With `include_current`, the watch then delivers every existing key, so a key that doesn't arrive before
+    `Synced` has been deleted. Without it, read the keys after `Synced` arrives.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class Synced:
-    """Comes once after the beginning, and after every gap.
+    """A notice that the watch has caught up. It arrives once after the start and once after every gap.
 
-    Whatever was written before, and has not come, is shown by every read at QUORUM.
+    Any earlier write that the watch hasn't delivered is visible to every QUORUM read.
     """
 
 
@@ -51,7 +53,7 @@ WatchEvent: TypeAlias = Changed | Gap | Synced
 def watch_request(bucket: str, options: WatchOptions) -> watch_pb2.WatchRequest:
     key = options.get("key")
     if key is not None and any(options.get(bound) for bound in ("prefix", "start", "end")):
-        raise InvalidRequestError("give a key or a range, not both")
+        raise InvalidRequestError("specify a key or a range, not both")
     return watch_pb2.WatchRequest(
         key=None if key is None else _wire.key_message(bucket, _wire.key_bytes(key)),
         range=key_range(bucket, options) if key is None else None,
@@ -62,15 +64,17 @@ def watch_request(bucket: str, options: WatchOptions) -> watch_pb2.WatchRequest:
 
 
 class BaseWatch(ResumedStream[WatchEvent]):
-    """What changes, until the loop is left. Another loop goes on from `resume_token`."""
+    """A stream of changes that runs until you exit the loop. A new loop continues from `resume_token`."""
 
     _method = "Watch"
 
     def __init__(self, operations: Operations, request: watch_pb2.WatchRequest) -> None:
         super().__init__(operations, request)
         self.complete_until: datetime | None = None
-        """Every write that any replica had taken by this time has come: mostly 10 to 20 s ago. None: not
-        known yet."""
+        """The watch has delivered every write that any replica accepted before this time.
+
+        It typically lags by 10 to 20 seconds, and is None until it is known.
+        """
 
     def _items_of(self, message: watch_pb2.WatchResponse) -> Iterable[WatchEvent]:
         if message.gap:
