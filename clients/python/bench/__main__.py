@@ -35,7 +35,7 @@ SLICES = 4
 BUCKET = "default"
 VALUE = os.urandom(100)
 TIMEOUT_S = 5.0
-REFUSED = (grpc.RpcError, kindred.KindredError)
+REJECTED = (grpc.RpcError, kindred.KindredError)
 """The errors that an overloaded node causes. Failed operations don't count toward throughput."""
 
 Slice = Callable[[float], float]
@@ -76,7 +76,7 @@ def by_threads(operation: Callable[[bytes], Any], callers: int = IN_FLIGHT) -> S
                 try:
                     operation(next_key())
                     counts[number] += 1
-                except REFUSED:
+                except REJECTED:
                     continue
 
         threads = [threading.Thread(target=work, args=(number,)) for number in range(callers)]
@@ -148,7 +148,7 @@ def by_tasks(operation: Callable[[bytes], Awaitable[Any]], callers: int = IN_FLI
                 try:
                     await operation(next_key())
                     count += 1
-                except REFUSED:
+                except REJECTED:
                     continue
             return count
 

@@ -20,14 +20,14 @@ from testee.operations import WRITES, Testee, UnknownOperationError
 _output = threading.Lock()
 
 
-def write_answer(request: Json, answer: Json) -> None:
-    line = json.dumps({"id": request.get("id"), **answer}, separators=(",", ":"))
+def write_response(request: Json, response: Json) -> None:
+    line = json.dumps({"id": request.get("id"), **response}, separators=(",", ":"))
     with _output:
         sys.stdout.write(line + "\n")
         sys.stdout.flush()
 
 
-def refusal(code: str, message: str) -> Json:
+def error_response(code: str, message: str) -> Json:
     return {"error": {"code": code, "message": message}}
 
 
@@ -38,16 +38,16 @@ def cancelled(request: Json) -> Json:
     return {"error": codec.error(error)}
 
 
-async def answer_to(testee: Testee, request: Json, cancellable: Any) -> Json:
+async def handle(testee: Testee, request: Json, cancellable: Any) -> Json:
     try:
-        return {"ok": await testee.carry_out(request, cancellable)}
+        return {"ok": await testee.execute(request, cancellable)}
     except kindred.KindredError as error:
         return {"error": codec.error(error)}
     except UnknownOperationError as error:
-        return refusal("UNIMPLEMENTED", f"unknown operation: {error}")
+        return error_response("UNIMPLEMENTED", f"unknown operation: {error}")
     except Exception as error:
         traceback.print_exc()
-        return refusal("UNIMPLEMENTED", f"malformed request or testee bug: {error!r}")
+        return error_response("UNIMPLEMENTED", f"malformed request or testee bug: {error!r}")
 
 
 # ---- Blocking: a thread for each request --------------------------------------------------
@@ -58,8 +58,8 @@ def without_loop(coroutine: Coroutine[Any, Any, Json]) -> Json:
     try:
         coroutine.send(None)
     except StopIteration as done:
-        answer: Json = done.value
-        return answer
+        response: Json = done.value
+        return response
     raise AssertionError("a coroutine that uses the blocking client must not suspend")
 
 
@@ -68,9 +68,9 @@ def serve_blocking() -> None:
     cancellations: dict[Any, kindred.Cancellation] = {}
 
     def serve(request: Json, cancellation: kindred.Cancellation) -> None:
-        answer = without_loop(answer_to(testee, request, lambda keyed: keyed.with_cancellation(cancellation)))
+        response = without_loop(handle(testee, request, lambda keyed: keyed.with_cancellation(cancellation)))
         cancellations.pop(request["id"], None)
-        write_answer(request, answer)
+        write_response(request, response)
 
     threads: list[threading.Thread] = []
     for line in sys.stdin:
@@ -78,7 +78,7 @@ def serve_blocking() -> None:
         if request.get("op") == "cancel":
             if found := cancellations.get(request["of"]):
                 found.cancel()
-            write_answer(request, {"ok": {}})
+            write_response(request, {"ok": {}})
             continue
         cancellation = kindred.Cancellation()
         cancellations[request["id"]] = cancellation
@@ -104,16 +104,16 @@ async def serve_async() -> None:
 
     async def serve(request: Json) -> None:
         try:
-            write_answer(request, await answer_to(testee, request, lambda keyed: keyed))
+            write_response(request, await handle(testee, request, lambda keyed: keyed))
         except asyncio.CancelledError:
-            write_answer(request, cancelled(request))
+            write_response(request, cancelled(request))
 
     while line := await loop.run_in_executor(None, sys.stdin.readline):
         request: Json = json.loads(line)
         if request.get("op") == "cancel":
             if found := tasks.get(request["of"]):
                 found.cancel()
-            write_answer(request, {"ok": {}})
+            write_response(request, {"ok": {}})
             continue
         task = loop.create_task(serve(request))
         tasks[request["id"]] = task

@@ -27,7 +27,9 @@ class ThreadAdder(_Adder):
         super().__init__()
         self._counter = counter
         self._lock = threading.Lock()
-        self._threads = [threading.Thread(target=self._add_in_turn, daemon=True) for _ in range(in_progress)]
+        self._threads = [
+            threading.Thread(target=self._add_until_stopped, daemon=True) for _ in range(in_progress)
+        ]
         for thread in self._threads:
             thread.start()
 
@@ -37,7 +39,7 @@ class ThreadAdder(_Adder):
         for thread in self._threads:
             thread.join()
 
-    def _add_in_turn(self) -> None:
+    def _add_until_stopped(self) -> None:
         acknowledged = 0
         while not self._over:
             try:
@@ -57,14 +59,14 @@ class TaskAdder(_Adder):
         super().__init__()
         self._counter = counter
         loop = asyncio.get_running_loop()
-        self._tasks = [loop.create_task(self._add_in_turn()) for _ in range(in_progress)]
+        self._tasks = [loop.create_task(self._add_until_stopped()) for _ in range(in_progress)]
 
     async def end(self) -> None:
         """Stops adding and waits for the in-flight additions."""
         self._over = True
         await asyncio.gather(*self._tasks)
 
-    async def _add_in_turn(self) -> None:
+    async def _add_until_stopped(self) -> None:
         while not self._over:
             try:
                 await self._counter.add()

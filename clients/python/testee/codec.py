@@ -120,7 +120,7 @@ def _member(kind: type[E], name: str | None) -> E | None:
 # ---- Responses ----------------------------------------------------------------------------
 
 
-def answer(result: object) -> Json:
+def encode_result(result: object) -> Json:
     match result:
         case values.Found() | values.Conflict() | values.Absent():
             return {
@@ -139,15 +139,15 @@ def answer(result: object) -> Json:
                 "report": _write_report(report),
             }
         case values.TouchResult(applied, seen, touch_report):
-            answered: Json = {"applied": applied, "context": from_bytes(seen.token)}
+            touched: Json = {"applied": applied, "context": from_bytes(seen.token)}
             if touch_report is not None:
-                answered["report"] = _write_report(touch_report)
-            return answered
+                touched["report"] = _write_report(touch_report)
+            return touched
         case values.WriteOutcome(status, found, seen):
-            told: Json = {"outcome": status.name, "context": from_bytes(seen.token)}
+            outcome_json: Json = {"outcome": status.name, "context": from_bytes(seen.token)}
             if found is not None:
-                told["dot"] = _dot(found)
-            return told
+                outcome_json["dot"] = _dot(found)
+            return outcome_json
         case values.UpdateResult(stored, seen, versions_held):
             updated: Json = {"context": from_bytes(seen.token), "versionsHeld": versions_held}
             if stored is not None:
@@ -169,7 +169,7 @@ def item(result: object) -> Json:
     """Encodes the result of one operation in a batch or a pipeline."""
     if isinstance(result, kindred.KindredError):
         return {"error": error(result)}
-    return {"ok": answer(result)}
+    return {"ok": encode_result(result)}
 
 
 def error(failed: kindred.KindredError) -> Json:

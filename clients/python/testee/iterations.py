@@ -81,5 +81,5 @@ def _item(item: Any) -> Json:
 
 
 def _state(key: bytes, state: kindred.KeyState) -> Json:
-    told = {"state": "MERGED"} if isinstance(state, kindred.Merged) else codec.answer(state)
-    return {"key": codec.from_bytes(key), **told}
+    encoded = {"state": "MERGED"} if isinstance(state, kindred.Merged) else codec.encode_result(state)
+    return {"key": codec.from_bytes(key), **encoded}

@@ -31,18 +31,18 @@ def compare(client: Any, request: Json) -> Any:
     return put(*name, codec.value(request["value"]), **options, **codec.expiry(request))
 
 
-def answer(result: kindred.CompareResult) -> Json:
+def encode_result(result: kindred.CompareResult) -> Json:
     if not isinstance(result, kindred.NotApplied):
-        return {"applied": True, **codec.answer(result)}
-    told: Json = {
+        return {"applied": True, **codec.encode_result(result)}
+    encoded: Json = {
         "applied": False,
         "revision": str(result.revision),
         "context": codec.from_bytes(result.context.token),
         "outcome": result.outcome.name,
     }
     if result.current is not None:
-        told["current"] = codec.answer(result.current)
-    return told
+        encoded["current"] = codec.encode_result(result.current)
+    return encoded
 
 
 def lock(client: Any, request: Json) -> Any:

@@ -31,7 +31,7 @@ class UnknownOperationError(Exception):
     """The suite requested an operation that this testee doesn't support."""
 
 
-async def settled(result: Any) -> Any:
+async def awaited(result: Any) -> Any:
     return await result if inspect.isawaitable(result) else result
 
 
@@ -96,10 +96,10 @@ class Testee:
             "count": self._count,
             "watch": self._watch,
             "take": self._take,
-            "leave": self._leave,
+            "leave": self._retire,
         }
 
-    async def carry_out(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
+    async def execute(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         """Returns the response's `ok` field. `cancellable` makes a client or session cancelable."""
         operation = self._operations.get(request["op"])
         if operation is None:
@@ -108,7 +108,7 @@ class Testee:
 
     async def end(self) -> None:
         for client in self._clients.values():
-            await settled(client.close())
+            await awaited(client.close())
 
     async def _hello(self, request: Json, _: object) -> Json:
         return {"language": self._language, "version": kindred.__version__, "features": []}
@@ -125,12 +125,12 @@ class Testee:
         return {}
 
     async def _close(self, request: Json, _: object) -> Json:
-        await settled(self._clients.pop(request["client"]).close())
+        await awaited(self._clients.pop(request["client"]).close())
         return {}
 
     async def _get(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         keyed = cancellable(self._keyed(request))
-        return codec.answer(await settled(keyed.get(*codec.key(request), read=codec.read(request))))
+        return codec.encode_result(await awaited(keyed.get(*codec.key(request), read=codec.read(request))))
 
     async def _put(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         keyed = cancellable(self._keyed(request))
@@ -138,24 +138,24 @@ class Testee:
         if "session" not in request:
             options |= codec.causality(request)
         stored = codec.value(request.get("value", {}))
-        return codec.answer(await settled(keyed.put(*codec.key(request), stored, **options)))
+        return codec.encode_result(await awaited(keyed.put(*codec.key(request), stored, **options)))
 
     async def _delete(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         keyed = cancellable(self._keyed(request))
         options: Json = {"write": codec.write(request)}
         if "session" not in request:
             options |= codec.causality(request)
-        return codec.answer(await settled(keyed.delete(*codec.key(request), **options)))
+        return codec.encode_result(await awaited(keyed.delete(*codec.key(request), **options)))
 
     async def _touch(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         client = cancellable(self._clients[request["client"]])
         options = codec.expiry(request)
-        result = await settled(
+        result = await awaited(
             client.touch(
                 *codec.key(request), **options, context=codec.context(request), write=codec.write(request)
             )
         )
-        return codec.answer(result)
+        return codec.encode_result(result)
 
     async def _batch_get(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         client = cancellable(self._clients[request["client"]])
@@ -170,14 +170,14 @@ class Testee:
     async def _write_outcome(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         client = cancellable(self._clients[request["client"]])
         request_id = codec.to_bytes(request["requestId"])
-        result = await settled(
+        result = await awaited(
             client.write_outcome(*codec.key(request), request_id, read=codec.read(request))
         )
-        return codec.answer(result)
+        return codec.encode_result(result)
 
     async def _update(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         keyed = cancellable(self._keyed(request))
-        result = await settled(
+        result = await awaited(
             keyed.update(
                 *codec.key(request),
                 _change(request["fn"]),
@@ -186,7 +186,7 @@ class Testee:
                 write=codec.write(request),
             )
         )
-        return codec.answer(result)
+        return codec.encode_result(result)
 
     async def _merge(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         if request.get("exact"):
@@ -212,21 +212,21 @@ class Testee:
 
     async def _end_adding(self, request: Json, _: object) -> Json:
         adder = self._adders[request["adder"]]
-        await settled(adder.end())
+        await awaited(adder.end())
         return {"acknowledged": str(adder.acknowledged), "unknown": str(adder.unknown)}
 
     async def _compare(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         client = cancellable(self._clients[request["client"]])
-        return linearizable.answer(await settled(linearizable.compare(client, request)))
+        return linearizable.encode_result(await awaited(linearizable.compare(client, request)))
 
     async def _lock(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         client = cancellable(self._clients[request["client"]])
-        lock = await settled(linearizable.lock(client, request))
+        lock = await awaited(linearizable.lock(client, request))
         self._locks[request["lock"]] = lock
         return {"token": str(lock.token)}
 
     async def _unlock(self, request: Json, _: object) -> Json:
-        await settled(self._locks[request["lock"]].release())
+        await awaited(self._locks[request["lock"]].release())
         return {}
 
     async def _held(self, request: Json, _: object) -> Json:
@@ -234,7 +234,7 @@ class Testee:
 
     async def _lost(self, request: Json, _: object) -> Json:
         """Returns when the holder is notified that the lock is lost."""
-        await settled(self._locks[request["lock"]].lost.wait())
+        await awaited(self._locks[request["lock"]].lost.wait())
         return {}
 
     async def _session(self, request: Json, _: object) -> Json:
@@ -252,14 +252,14 @@ class Testee:
         return {"results": [await _result_of(future) for future in futures]}
 
     async def _close_pipeline(self, request: Json, _: object) -> Json:
-        await settled(self._pipelines.pop(request["pipeline"]).close())
+        await awaited(self._pipelines.pop(request["pipeline"]).close())
         return {}
 
     async def _placement(self, request: Json, _: object) -> Json:
         client = self._clients[request["client"]]
         keys = [codec.key(key) for key in request["keys"]]
         return {
-            "homes": [await settled(client.homes(bucket, key)) for bucket, key in keys],
+            "homes": [await awaited(client.homes(bucket, key)) for bucket, key in keys],
             "tokens": [f"{token_of(bucket, key):016x}" for bucket, key in keys],
         }
 
@@ -269,7 +269,7 @@ class Testee:
 
     async def _count(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         client = cancellable(self._clients[request["client"]])
-        return {"count": str(await settled(iterations.count(client, request)))}
+        return {"count": str(await awaited(iterations.count(client, request)))}
 
     async def _watch(self, request: Json, _: object) -> Json:
         self._iterations[request["watch"]] = iterations.watch(self._clients[request["client"]], request)
@@ -278,7 +278,7 @@ class Testee:
     async def _take(self, request: Json, _: object) -> Json:
         return await self._iterations[request.get("scan") or request["watch"]].take(request)
 
-    async def _leave(self, request: Json, _: object) -> Json:
+    async def _retire(self, request: Json, _: object) -> Json:
         return await self._iterations[request.get("scan") or request["watch"]].leave()
 
     def _keyed(self, request: Json) -> Any:
@@ -292,32 +292,32 @@ async def merge(value: Any, request: Json) -> Json:
     """Changes or reads a CRDT."""
     match request:
         case {"type": "counter", "number": number}:
-            return {"value": str(await settled(value.add(int(number))))}
+            return {"value": str(await awaited(value.add(int(number))))}
         case {"type": "maximum" | "minimum", "number": number}:
-            return {"value": str(await settled(value.offer(int(number))))}
+            return {"value": str(await awaited(value.offer(int(number))))}
         case {"type": "set", "add": members}:
-            await settled(value.update(members))
+            await awaited(value.update(members))
             return {}
         case {"type": "set", "remove": members}:
-            await settled(value.difference_update(members))
+            await awaited(value.difference_update(members))
             return {}
         case {"type": "flag", "enable": enable}:
-            await settled(value.enable() if enable else value.disable())
+            await awaited(value.enable() if enable else value.disable())
             return {}
         case {"type": "register", "value": assigned}:
-            await settled(value.assign(codec.value(assigned)))
+            await awaited(value.assign(codec.value(assigned)))
             return {}
         case {"type": "set"}:
-            return {"value": sorted(await settled(value.members()))}
+            return {"value": sorted(await awaited(value.members()))}
         case {"type": "flag"}:
-            return {"value": await settled(value.is_enabled())}
-    found = await settled(value.value())
+            return {"value": await awaited(value.is_enabled())}
+    found = await awaited(value.value())
     return {} if found is None else {"value": codec.merged(found)}
 
 
 async def _submitted(pipeline: Any, operation: Json) -> Any:
     try:
-        return await settled(_submit(pipeline, operation))
+        return await awaited(_submit(pipeline, operation))
     except kindred.KindredError as error:
         return error
 

@@ -11,7 +11,7 @@ from typing import Any
 MakeClient = Callable[..., Any]
 
 
-async def settled(result: Any) -> Any:
+async def awaited(result: Any) -> Any:
     return await result if inspect.isawaitable(result) else result
 
 
@@ -25,7 +25,7 @@ async def listed(results: Any) -> list[Any]:
     return list(results)
 
 
-def begun(function: Callable[..., Any], *arguments: Any) -> asyncio.Task[Any]:
+def start_call(function: Callable[..., Any], *arguments: Any) -> asyncio.Task[Any]:
     """Calls a method, using a thread if the method blocks."""
     if inspect.iscoroutinefunction(function):
         return asyncio.create_task(function(*arguments))

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from both_clients import MakeClient, settled
+from both_clients import MakeClient, awaited
 from scripted_node import ScriptedNode
 
 from kindred import AsyncClient, Client
@@ -38,7 +38,7 @@ async def make_client(request: pytest.FixtureRequest) -> AsyncIterator[MakeClien
 
     yield make
     for client in clients:
-        await settled(client.close())
+        await awaited(client.close())
 
 
 @pytest.fixture(scope="session")
@@ -75,13 +75,13 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
 
 def _wait_until_ready(process: subprocess.Popen[bytes], port: int, log: Path) -> None:
     deadline = time.monotonic() + READY_WITHIN_S
-    while not all(_answers(port + number) for number in range(3)):
+    while not all(_is_ready(port + number) for number in range(3)):
         if process.poll() is not None or time.monotonic() > deadline:
             pytest.fail(f"the cluster did not start:\n{log.read_text()[-5_000:]}")
         time.sleep(0.1)
 
 
-def _answers(port: int) -> bool:
+def _is_ready(port: int) -> bool:
     """Returns True if the node with this client port reports that it is ready."""
     try:
         with socket.create_connection(("127.0.0.1", port + 200), timeout=1) as connection:

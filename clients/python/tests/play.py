@@ -22,27 +22,27 @@ class World:
 
     def __init__(
         self,
-        answers: Callable[[Call], Any] | Iterable[Any] = (),
+        responses: Callable[[Call], Any] | Iterable[Any] = (),
         *,
         endpoints: Iterable[str] = ("a:1", "b:2", "c:3"),
         direct_routing: bool = False,
         **settings: Any,
     ) -> None:
         self.now = 100.0
-        self.chance = 1.0
+        self.jitter = 1.0
         self.calls: list[Call] = []
         self.pauses: list[float] = []
-        if callable(answers):
-            self._answer = answers
+        if callable(responses):
+            self._respond = responses
         else:
-            in_order = iter(answers)
-            self._answer = lambda _: next(in_order)
+            in_order = iter(responses)
+            self._respond = lambda _: next(in_order)
         self.endpoints = Endpoints(endpoints)
         for index in range(len(self.endpoints.addresses)):
             self.endpoints.ready(index)
         placements = Placements(self.endpoints.index_of) if direct_routing else None
         self.operations = Operations(
-            make_settings(**settings), self.endpoints, placements, lambda: self.now, lambda: self.chance
+            make_settings(**settings), self.endpoints, placements, lambda: self.now, lambda: self.jitter
         )
 
     def run(self, steps: Steps[T]) -> T:
@@ -56,7 +56,7 @@ class World:
             match step:
                 case Call():
                     self.calls.append(step)
-                    reply = self._answer(step)
+                    reply = self._respond(step)
                 case Sleep(seconds):
                     self.pauses.append(seconds)
                     self.now += seconds
@@ -75,7 +75,7 @@ def make_settings(
     return Settings(timeout, attempts, read, write or WriteOptions(), **others)
 
 
-def refused(
+def rejected(
     reason: Reason,
     outcome: Outcome = Outcome.NOT_APPLIED,
     *,

@@ -22,14 +22,14 @@ DELETED = kv_pb2.DeleteResponse(context=b"written", versions_held=1)
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-Behaviour = Callable[[grpc.ServicerContext], None]
+Behavior = Callable[[grpc.ServicerContext], None]
 
 
 def fail(
     code: grpc.StatusCode,
     reason: types_pb2.ErrorReason.ValueType,
     outcome: types_pb2.WriteOutcome.ValueType = types_pb2.WRITE_OUTCOME_NOT_APPLIED,
-) -> Behaviour:
+) -> Behavior:
     """Fails one call with an error detail, as a real node does."""
 
     def behave(context: grpc.ServicerContext) -> None:
@@ -46,7 +46,7 @@ class ScriptedNode(kv_pb2_grpc.KeyValueServiceServicer, watch_pb2_grpc.WatchServ
     """Runs one behavior from `script` per call. Calls succeed after the script is exhausted."""
 
     def __init__(self, port: int = 0) -> None:
-        self.script: list[Behaviour] = []
+        self.script: list[Behavior] = []
         self.streams: list[list[Any]] = []
         """The messages and behaviors for each successive scan or watch."""
         self.received: list[tuple[str, Message]] = []
@@ -54,7 +54,7 @@ class ScriptedNode(kv_pb2_grpc.KeyValueServiceServicer, watch_pb2_grpc.WatchServ
         self.streams_cut = 0
         self.held: types_pb2.Version | None = None
         """The value that reads return and Update changes."""
-        self.tells_value = True
+        self.returns_value = True
         """True if Update includes the value in its response."""
         self.token: str | None = None
         """If set, the only access token that pipelines accept."""
@@ -87,7 +87,9 @@ class ScriptedNode(kv_pb2_grpc.KeyValueServiceServicer, watch_pb2_grpc.WatchServ
         self.held = self.held or types_pb2.Version(merged=types_pb2.MergedValue())
         for change in request.changes:
             _make(change, self.held.merged)
-        return kv_pb2.UpdateResponse(value=self.held.merged if self.tells_value else None, context=b"written")
+        return kv_pb2.UpdateResponse(
+            value=self.held.merged if self.returns_value else None, context=b"written"
+        )
 
     def Put(self, request: kv_pb2.PutRequest, context: grpc.ServicerContext) -> kv_pb2.PutResponse:
         self._take("Put", request, context)
@@ -110,12 +112,12 @@ class ScriptedNode(kv_pb2_grpc.KeyValueServiceServicer, watch_pb2_grpc.WatchServ
         for request in request_iterator:
             self._take("Pipeline", request, context)
             if self.token and self.metadata[-1]["authorization"] != f"Bearer {self.token}":
-                refused = types_pb2.ItemStatus(
+                rejected = types_pb2.ItemStatus(
                     code=16, detail=types_pb2.ErrorDetail(write_outcome=types_pb2.WRITE_OUTCOME_NOT_APPLIED)
                 )
                 yield kv_pb2.PipelineResponse(
                     results=[
-                        kv_pb2.OperationResult(id=operation.id, status=refused)
+                        kv_pb2.OperationResult(id=operation.id, status=rejected)
                         for operation in request.operations
                     ]
                 )
@@ -142,11 +144,11 @@ class ScriptedNode(kv_pb2_grpc.KeyValueServiceServicer, watch_pb2_grpc.WatchServ
         return self._stream(context)
 
     def _stream(self, context: grpc.ServicerContext) -> Iterator[Any]:
-        for told in self.streams.pop(0):
-            if callable(told):
-                told(context)
+        for action in self.streams.pop(0):
+            if callable(action):
+                action(context)
             else:
-                yield told
+                yield action
 
     def GetWriteOutcome(
         self, request: kv_pb2.GetWriteOutcomeRequest, context: grpc.ServicerContext
@@ -183,7 +185,7 @@ class ScriptedNode(kv_pb2_grpc.KeyValueServiceServicer, watch_pb2_grpc.WatchServ
             self.script.pop(0)(context)
 
 
-def hold(release: threading.Event) -> Behaviour:
+def hold(release: threading.Event) -> Behavior:
     """Delays the response to one call until `release` is set."""
     return lambda context: _wait(release)
 

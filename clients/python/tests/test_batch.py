@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import grpc
 import pytest
-from play import World, broken, refused
+from play import World, broken, rejected
 
 from kindred import (
     Absent,
@@ -40,8 +40,8 @@ def got(index: int) -> kv_pb2.BatchGetResponse:
     return kv_pb2.BatchGetResponse(index=index, result=ABSENT)
 
 
-def answered(batch: Batch[GetResult], *responses: kv_pb2.BatchGetResponse) -> list[BatchItem[GetResult]]:
-    items = [batch.answered(response) for response in responses]
+def deliver(batch: Batch[GetResult], *responses: kv_pb2.BatchGetResponse) -> list[BatchItem[GetResult]]:
+    items = [batch.on_response(response) for response in responses]
     return [item for item in items if item is not None]
 
 
@@ -51,7 +51,7 @@ def test_matches_results_to_items_by_index() -> None:
     request, timeout = batch.request()
     assert [key.key for key in request.keys] == [b"ann", b"ben", b"cat"]
     assert timeout == 5
-    assert [item.index for item in answered(batch, got(2), got(0), got(1))] == [2, 0, 1]
+    assert [item.index for item in deliver(batch, got(2), got(0), got(1))] == [2, 0, 1]
     assert batch.ended(None) == ([], 0)
     assert not batch.pending
 
@@ -61,12 +61,12 @@ def test_retries_only_transiently_failed_items_on_another_endpoint() -> None:
     batch = batch_get(world.operations, KEYS, None)
     batch.request()
     first = batch.endpoint
-    assert len(answered(batch, got(0), kv_pb2.BatchGetResponse(index=1, status=draining()), got(2))) == 2
+    assert len(deliver(batch, got(0), kv_pb2.BatchGetResponse(index=1, status=draining()), got(2))) == 2
     assert batch.ended(None) == ([], 0.025)
     request, _ = batch.request()
     assert [key.key for key in request.keys] == [b"ben"]
     assert batch.endpoint != first
-    (item,) = answered(batch, got(0))
+    (item,) = deliver(batch, got(0))
     assert item.index == 1
     assert isinstance(item.result, Absent)
     batch.ended(None)
@@ -77,7 +77,7 @@ def test_retries_pending_items_when_the_stream_breaks() -> None:
     world = World()
     batch = batch_get(world.operations, KEYS, None)
     batch.request()
-    answered(batch, got(1))
+    deliver(batch, got(1))
     assert batch.ended(broken())[0] == []
     request, _ = batch.request()
     assert [key.key for key in request.keys] == [b"ann", b"cat"]
@@ -95,10 +95,10 @@ def test_returns_item_errors_as_values() -> None:
     world = World(attempts=1)
     batch = batch_get(world.operations, KEYS, None)
     batch.request()
-    (item,) = answered(batch, kv_pb2.BatchGetResponse(index=1, status=draining()))
+    (item,) = deliver(batch, kv_pb2.BatchGetResponse(index=1, status=draining()))
     assert isinstance(item.result, KindredError)
     assert item.result.reason is Reason.NODE_DRAINING
-    answered(batch, got(0))
+    deliver(batch, got(0))
     (rest,), _ = batch.ended(broken())
     assert rest.index == 2
     assert isinstance(rest.result, KindredError)
@@ -110,7 +110,7 @@ def test_raises_when_the_whole_batch_is_rejected() -> None:
     batch = batch_get(world.operations, KEYS, None)
     batch.request()
     with pytest.raises(KindredError) as raised:
-        batch.ended(refused(Reason.TOO_LARGE, code=grpc.StatusCode.INVALID_ARGUMENT))
+        batch.ended(rejected(Reason.TOO_LARGE, code=grpc.StatusCode.INVALID_ARGUMENT))
     assert raised.value.reason is Reason.TOO_LARGE
 
 
@@ -119,7 +119,7 @@ def test_sends_an_empty_batch_for_the_server_to_reject() -> None:
     assert batch.pending
     batch.request()
     with pytest.raises(KindredError):
-        batch.ended(refused(Reason.INVALID_REQUEST, code=grpc.StatusCode.INVALID_ARGUMENT))
+        batch.ended(rejected(Reason.INVALID_REQUEST, code=grpc.StatusCode.INVALID_ARGUMENT))
 
 
 def test_each_write_has_its_own_request_id() -> None:
@@ -165,13 +165,13 @@ def test_timeout_starts_at_the_first_call_and_excludes_result_processing() -> No
     _, timeout = batch.request()
     assert timeout == 5
     world.now += 1
-    answered(batch, got(0), kv_pb2.BatchGetResponse(index=1, status=draining()), got(2))
+    deliver(batch, got(0), kv_pb2.BatchGetResponse(index=1, status=draining()), got(2))
     batch.ended(None)
     with batch.clock_stopped():
         world.now += 60
     _, timeout = batch.request()
     assert timeout == 4
-    assert answered(batch, kv_pb2.BatchGetResponse(index=0, status=draining())) == []
+    assert deliver(batch, kv_pb2.BatchGetResponse(index=0, status=draining())) == []
 
 
 def test_closing_between_calls_keeps_the_outcome_of_the_first() -> None:
@@ -189,10 +189,10 @@ def test_an_interrupted_write_stays_unknown() -> None:
     world = World(attempts=2)
     batch = batch_write(world.operations, [Put("carts", "ann", b"a"), Put("carts", "ben", b"b")], None)
     batch.request()
-    batch.answered(kv_pb2.BatchWriteResponse(index=1, put=kv_pb2.PutResponse()))
+    batch.on_response(kv_pb2.BatchWriteResponse(index=1, put=kv_pb2.PutResponse()))
     batch.ended(broken())
     batch.request()
-    item = batch.answered(kv_pb2.BatchWriteResponse(index=0, status=draining()))
+    item = batch.on_response(kv_pb2.BatchWriteResponse(index=0, status=draining()))
     assert item is not None
     assert isinstance(item.result, KindredError)
     assert item.result.outcome is Outcome.UNKNOWN

@@ -11,7 +11,7 @@ from contextlib import ExitStack
 
 import grpc
 import pytest
-from both_clients import MakeClient, finished, listed, settled
+from both_clients import MakeClient, awaited, finished, listed
 from scripted_node import ScriptedNode, fail, hold
 
 from kindred import (
@@ -35,12 +35,12 @@ DRAINING = fail(grpc.StatusCode.UNAVAILABLE, types_pb2.ERROR_REASON_NODE_DRAININ
 
 async def test_reads_and_writes(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node)
-    match await settled(client.get("carts", "ann")):
+    match await awaited(client.get("carts", "ann")):
         case Absent(context):
             assert context == Context(b"seen")
         case other:
             pytest.fail(f"{other}")
-    result = await settled(client.put("carts", "ann", "milk", context=context))
+    result = await awaited(client.put("carts", "ann", "milk", context=context))
     assert isinstance(result, PutResult)
     assert result.versions_held == 1
     _, request = node.received[-1]
@@ -50,11 +50,11 @@ async def test_reads_and_writes(node: ScriptedNode, make_client: MakeClient) -> 
 
 async def test_sends_the_token_with_every_call(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node, token="secret")
-    await settled(client.get("carts", "ann"))
+    await awaited(client.get("carts", "ann"))
     await listed(client.batch_get([("carts", "ann")]))
     pipeline = client.pipeline()
-    await finished(await settled(pipeline.get("carts", "ann")))
-    await settled(pipeline.close())
+    await finished(await awaited(pipeline.get("carts", "ann")))
+    await awaited(pipeline.close())
     assert [metadata["authorization"] for metadata in node.metadata] == ["Bearer secret"] * 3
 
 
@@ -64,16 +64,16 @@ async def test_uses_a_renewed_token(node: ScriptedNode, make_client: MakeClient)
     pipeline = client.pipeline()
     for name in ("first", "second", "third"):
         token = node.token = name
-        await settled(client.get("carts", "ann"))
+        await awaited(client.get("carts", "ann"))
         assert node.metadata[-1]["authorization"] == f"Bearer {name}"
-        futures = [await settled(pipeline.put("carts", "ann", b"milk")) for _ in range(20)]
+        futures = [await awaited(pipeline.put("carts", "ann", b"milk")) for _ in range(20)]
         for future in futures:
             await finished(future)
     node.token = "fourth"
     with pytest.raises(KindredError) as raised:
-        await finished(await settled(pipeline.get("carts", "ann")))
+        await finished(await awaited(pipeline.get("carts", "ann")))
     assert (raised.value.code, raised.value.attempts) == (grpc.StatusCode.UNAUTHENTICATED, 1)
-    await settled(pipeline.close())
+    await awaited(pipeline.close())
 
 
 async def test_pipeline_survives_a_failing_token_function(
@@ -88,15 +88,15 @@ async def test_pipeline_survives_a_failing_token_function(
 
     pipeline = make_client(node, token=token, direct_routing=True).pipeline()
     with pytest.raises(KindredError, match="identity provider") as raised:
-        await finished(await settled(pipeline.put("carts", "ann", b"milk")))
+        await finished(await awaited(pipeline.put("carts", "ann", b"milk")))
     assert (raised.value.code, raised.value.outcome) == (
         grpc.StatusCode.UNAUTHENTICATED,
         Outcome.NOT_APPLIED,
     )
     assert isinstance(raised.value.__cause__, OSError)
     broken = False
-    assert isinstance(await finished(await settled(pipeline.put("carts", "ann", b"milk"))), PutResult)
-    await settled(pipeline.close())
+    assert isinstance(await finished(await awaited(pipeline.put("carts", "ann", b"milk"))), PutResult)
+    await awaited(pipeline.close())
 
 
 async def test_rejected_operation_survives_a_failing_token_function(
@@ -112,17 +112,17 @@ async def test_rejected_operation_survives_a_failing_token_function(
         return next_one
 
     pipeline = make_client(node, token=token).pipeline()
-    assert isinstance(await finished(await settled(pipeline.put("carts", "ann", b"milk"))), PutResult)
-    await settled(pipeline.close())
+    assert isinstance(await finished(await awaited(pipeline.put("carts", "ann", b"milk"))), PutResult)
+    await awaited(pipeline.close())
 
 
 async def test_retries_a_failure_and_parses_its_detail(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node, attempts=2)
     node.script = [DRAINING]
-    await settled(client.put("carts", "ann", b"milk"))
+    await awaited(client.put("carts", "ann", b"milk"))
     node.script = [DRAINING, DRAINING]
     with pytest.raises(KindredError) as raised:
-        await settled(client.put("carts", "ann", b"milk"))
+        await awaited(client.put("carts", "ann", b"milk"))
     error = raised.value
     assert (error.code, error.reason) == (grpc.StatusCode.UNAVAILABLE, Reason.NODE_DRAINING)
     assert (error.outcome, error.attempts, error.endpoint) == (Outcome.NOT_APPLIED, 2, node.address)
@@ -135,18 +135,18 @@ async def test_skips_a_stopped_node_and_reconnects_later(make_client: MakeClient
         goes = ScriptedNode()
         client = make_client(stays, goes)
         for _ in range(4):
-            await settled(client.get("carts", "ann"))
+            await awaited(client.get("carts", "ann"))
         goes.stop()
         for _ in range(6):
-            await settled(client.get("carts", "ann"))
+            await awaited(client.get("carts", "ann"))
         back = stack.enter_context(ScriptedNode(goes.port))
 
-        async def until_it_is_asked() -> None:
+        async def until_called() -> None:
             while not back.received:
-                await settled(client.get("carts", "ann"))
+                await awaited(client.get("carts", "ann"))
                 await asyncio.sleep(0.01)
 
-        await asyncio.wait_for(until_it_is_asked(), 20)
+        await asyncio.wait_for(until_called(), 20)
 
 
 async def test_write_is_not_applied_if_the_connection_is_refused(make_client: MakeClient) -> None:
@@ -154,7 +154,7 @@ async def test_write_is_not_applied_if_the_connection_is_refused(make_client: Ma
     node.stop()
     client = make_client(node, attempts=2)
     with pytest.raises(KindredError) as raised:
-        await settled(client.put("carts", "ann", b"milk"))
+        await awaited(client.put("carts", "ann", b"milk"))
     assert raised.value.outcome is Outcome.NOT_APPLIED
     assert raised.value.detail is None
 
@@ -163,7 +163,7 @@ async def test_timeout_leaves_the_write_outcome_unknown(node: ScriptedNode, make
     release = threading.Event()
     node.script = [hold(release)]
     with pytest.raises(KindredError) as raised:
-        await settled(make_client(node).with_options(timeout=0.2).put("carts", "ann", b"milk"))
+        await awaited(make_client(node).with_options(timeout=0.2).put("carts", "ann", b"milk"))
     release.set()
     assert raised.value.code is grpc.StatusCode.DEADLINE_EXCEEDED
     assert raised.value.outcome is Outcome.UNKNOWN
@@ -181,13 +181,13 @@ async def test_pipeline_returns_a_result_for_each_operation(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
     pipeline = make_client(node).pipeline(in_flight=8)
-    futures = [await settled(pipeline.get("carts", f"key-{number}")) for number in range(50)]
-    futures += [await settled(pipeline.put("carts", f"key-{number}", b"x")) for number in range(50)]
-    await settled(pipeline.close())
+    futures = [await awaited(pipeline.get("carts", f"key-{number}")) for number in range(50)]
+    futures += [await awaited(pipeline.put("carts", f"key-{number}", b"x")) for number in range(50)]
+    await awaited(pipeline.close())
     results = [await finished(future) for future in futures]
     assert [type(result) for result in results] == [Absent] * 50 + [PutResult] * 50
     with pytest.raises(ClientClosedError):
-        await settled(pipeline.get("carts", "ann"))
+        await awaited(pipeline.get("carts", "ann"))
 
 
 async def test_pipeline_survives_a_stream_failure(node: ScriptedNode, make_client: MakeClient) -> None:
@@ -196,10 +196,10 @@ async def test_pipeline_survives_a_stream_failure(node: ScriptedNode, make_clien
 
     node.script = [cut]
     pipeline = make_client(node).pipeline()
-    futures = [await settled(pipeline.put("carts", f"key-{number}", b"x")) for number in range(20)]
+    futures = [await awaited(pipeline.put("carts", f"key-{number}", b"x")) for number in range(20)]
     for future in futures:
         assert isinstance(await finished(future), PutResult)
-    await settled(pipeline.close())
+    await awaited(pipeline.close())
     sent: dict[bytes, set[bytes]] = {}
     for _, request in node.received:
         assert isinstance(request, kv_pb2.PipelineRequest)
@@ -215,13 +215,13 @@ async def test_pipeline_times_out_operations_without_a_response(
     release = threading.Event()
     node.script = [hold(release)]
     pipeline = make_client(node, timeout=1.5).pipeline()
-    future = await settled(pipeline.put("carts", "ann", b"x"))
+    future = await awaited(pipeline.put("carts", "ann", b"x"))
     with pytest.raises(KindredError) as raised:
         await finished(future)
     release.set()
     assert raised.value.code is grpc.StatusCode.DEADLINE_EXCEEDED
     assert raised.value.outcome is Outcome.UNKNOWN
-    await settled(pipeline.close())
+    await awaited(pipeline.close())
 
 
 async def test_closing_a_pipeline_does_not_wait_for_a_node_that_hangs(
@@ -235,25 +235,25 @@ async def test_closing_a_pipeline_does_not_wait_for_a_node_that_hangs(
 
     node.script = [hang]
     pipeline = make_client(node, timeout=0.3).pipeline()
-    future = await settled(pipeline.get("carts", "ann"))
+    future = await awaited(pipeline.get("carts", "ann"))
     with pytest.raises(KindredError):
         await finished(future)
-    await settled(pipeline.close())
+    await awaited(pipeline.close())
     assert not waited_for.is_set()
     release.set()
 
 
 async def test_closed_client_rejects_operations(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node)
-    await settled(client.get("carts", "ann"))
-    await settled(client.close())
+    await awaited(client.get("carts", "ann"))
+    await awaited(client.close())
     with pytest.raises(ClientClosedError):
-        await settled(client.get("carts", "ann"))
+        await awaited(client.get("carts", "ann"))
 
 
 async def test_closed_client_rejects_batches(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node)
-    await settled(client.close())
+    await awaited(client.close())
     with pytest.raises(ClientClosedError):
         await listed(client.batch_get([("carts", "ann")]))
 
@@ -269,7 +269,7 @@ async def test_closing_cancels_in_flight_writes_with_an_unknown_outcome(
     else:
         waiting = asyncio.ensure_future(asyncio.to_thread(client.put, "carts", "ann", b"milk"))
     await asyncio.to_thread(node.arrived.wait, 10)
-    await settled(client.close())
+    await awaited(client.close())
     with pytest.raises(KindredError) as raised:
         await waiting
     release.set()
@@ -287,7 +287,7 @@ async def test_closing_cancels_batches_too(node: ScriptedNode, make_client: Make
     else:
         waiting = asyncio.ensure_future(asyncio.to_thread(list, batch))
     await asyncio.to_thread(node.arrived.wait, 10)
-    await settled(client.close())
+    await awaited(client.close())
     with pytest.raises(KindredError) as raised:
         await waiting
     release.set()
@@ -420,17 +420,17 @@ def test_queued_session_operation_can_be_canceled(node: ScriptedNode) -> None:
 
 
 def test_queued_session_operation_times_out(node: ScriptedNode) -> None:
-    begun, release = threading.Event(), threading.Event()
+    start_call, release = threading.Event(), threading.Event()
 
     def change(current: object) -> bytes:
-        begun.set()
+        start_call.set()
         release.wait(10)
         return b"milk"
 
     with Client(node.address, timeout=0.3) as client, ThreadPoolExecutor() as threads:
         session = client.session()
         first = threads.submit(session.update, "carts", "ann", change)
-        begun.wait(10)
+        start_call.wait(10)
         for late, outcome in (
             (threads.submit(session.get, "carts", "ann"), Outcome.NONE),
             (threads.submit(session.delete, "carts", "ann"), Outcome.NOT_APPLIED),

@@ -12,7 +12,7 @@ from typing import Any
 
 import grpc
 import pytest
-from both_clients import MakeClient, begun, finished, listed, settled
+from both_clients import MakeClient, awaited, finished, listed, start_call
 from scripted_node import ScriptedNode, fail, hold
 
 from kindred import (
@@ -59,7 +59,7 @@ async def test_each_change_has_a_request_id_and_retries_are_flagged(
     write = WriteOptions(Consistency.ONE, request_id=b"0123456789abcdef")
     visits = make_client(node).counter("shop", "visits", ttl=timedelta(minutes=1), write=write)
     node.script = [DRAINING]
-    assert [await settled(visits.add()), await settled(visits.subtract(3))] == [1, -2]
+    assert [await awaited(visits.add()), await awaited(visits.subtract(3))] == [1, -2]
     first, again, other = updates(node)
     assert [request.options.retry for request in (first, again, other)] == [False, True, False]
     assert first.options.request_id == again.options.request_id
@@ -74,14 +74,14 @@ async def test_additions_during_a_call_are_combined_into_the_next(
     release = threading.Event()
     node.script = [hold(release)]
     visits = make_client(node).counter("shop", "visits")
-    first = begun(visits.add, -10)
+    first = start_call(visits.add, -10)
     await asyncio.to_thread(node.arrived.wait, 10)
-    second = begun(visits.add, 2**63 - 2)
+    second = start_call(visits.add, 2**63 - 2)
     await until(lambda: visits._last.amount == 2**63 - 2)
-    third = begun(visits.add, 1)
+    third = start_call(visits.add, 1)
     await until(lambda: visits._last.amount == 2**63 - 1)
     # Adding more to the same call would overflow.
-    fourth = begun(visits.add, 2)
+    fourth = start_call(visits.add, 2)
     await until(lambda: visits._last.amount == 2)
     release.set()
     assert list(await asyncio.gather(first, second, third, fourth)) == [
@@ -99,18 +99,18 @@ async def test_all_waiters_receive_the_failure_of_a_shared_call(
     release = threading.Event()
     node.script = [hold(release), MISMATCH]
     visits = make_client(node).counter("shop", "visits")
-    first = begun(visits.add)
+    first = start_call(visits.add)
     await asyncio.to_thread(node.arrived.wait, 10)
-    second = begun(visits.add)
+    second = start_call(visits.add)
     await until(lambda: not visits._last.sent)
-    third = begun(visits.add)
+    third = start_call(visits.add)
     await until(lambda: visits._last.amount == 2)
     release.set()
     assert await first == 1
     for error in await asyncio.gather(second, third, return_exceptions=True):
         assert isinstance(error, KindredError)
         assert (error.reason, error.outcome) == (Reason.TYPE_MISMATCH, Outcome.NOT_APPLIED)
-    assert await settled(visits.add(5)) == 6
+    assert await awaited(visits.add(5)) == 6
 
 
 async def test_canceling_a_task_does_not_undo_its_addition(node: ScriptedNode) -> None:
@@ -214,24 +214,24 @@ async def test_rejects_numbers_outside_the_counter_range(node: ScriptedNode, mak
     client = make_client(node)
     for change in (client.counter("shop", "visits").add, client.maximum("shop", "price").offer):
         with pytest.raises(TypeError):
-            await settled(change(0.5))
+            await awaited(change(0.5))
         with pytest.raises(InvalidRequestError):
-            await settled(change(2**63))
+            await awaited(change(2**63))
     assert node.received == []
 
 
 async def test_shared_set_behaves_like_a_set(node: ScriptedNode, make_client: MakeClient) -> None:
     tags = make_client(node).set("shop", "milk", path=["page", "tags"])
-    await settled(tags.update(["red", "blue", "\udcff"]))
-    await settled(tags.add("green"))
-    await settled(tags.discard("blue"))
-    await settled(tags.difference_update(["red", "none"]))
-    await settled(tags.update([]))
+    await awaited(tags.update(["red", "blue", "\udcff"]))
+    await awaited(tags.add("green"))
+    await awaited(tags.discard("blue"))
+    await awaited(tags.difference_update(["red", "none"]))
+    await awaited(tags.update([]))
     assert len(updates(node)) == 4
     assert all(request.changes[0].path == ["page", "tags"] for request in updates(node))
     # A non-UTF-8 member from another client can be removed by passing back the string that was read.
     assert updates(node)[0].changes[0].set.add == [b"red", b"blue", b"\xff"]
-    assert await settled(tags.members()) == {"green", "\udcff"}
+    assert await awaited(tags.members()) == {"green", "\udcff"}
     assert set(await listed(tags)) == {"green", "\udcff"}
 
 
@@ -248,17 +248,17 @@ def test_in_and_len_read_from_the_node(node: ScriptedNode) -> None:
 async def test_flags_registers_and_extrema(node: ScriptedNode, make_client: MakeClient) -> None:
     client = make_client(node)
     flag = client.flag("shop", "k", path="open")
-    await settled(flag.enable())
-    assert await settled(flag.is_enabled())
-    await settled(flag.disable())
-    assert not await settled(flag.is_enabled())
+    await awaited(flag.enable())
+    assert await awaited(flag.is_enabled())
+    await awaited(flag.disable())
+    assert not await awaited(flag.is_enabled())
     register = client.register("shop", "k", path="title")
-    await settled(register.assign(Value(b"Milk", "text/plain", {"by": "ann"})))
-    assert await settled(register.value()) == Value(b"Milk", "text/plain", {"by": "ann"})
+    await awaited(register.assign(Value(b"Milk", "text/plain", {"by": "ann"})))
+    assert await awaited(register.value()) == Value(b"Milk", "text/plain", {"by": "ann"})
     highest, lowest = client.maximum("shop", "k"), client.minimum("shop", "k")
-    assert [await settled(highest.offer(number)) for number in (-7, 3, 2)] == [-7, 3, 3]
-    assert [await settled(lowest.offer(number)) for number in (7, -(2**63), 2)] == [7, -(2**63), -(2**63)]
-    assert [await settled(highest.value()), await settled(lowest.value())] == [3, -(2**63)]
+    assert [await awaited(highest.offer(number)) for number in (-7, 3, 2)] == [-7, 3, 3]
+    assert [await awaited(lowest.offer(number)) for number in (7, -(2**63), 2)] == [7, -(2**63), -(2**63)]
+    assert [await awaited(highest.value()), await awaited(lowest.value())] == [3, -(2**63)]
 
 
 @pytest.mark.parametrize("path", [(), ("none", "none")])
@@ -273,17 +273,17 @@ async def test_absent_values_read_as_empty(
         for kind in ("counter", "flag", "register", "maximum", "minimum")
     ]
     reads = [field.is_enabled() if hasattr(field, "is_enabled") else field.value() for field in fields]
-    assert [await settled(read) for read in reads] == [0, False, None, None, None]
-    assert await settled(client.set("shop", "k", path=path).members()) == frozenset()
+    assert [await awaited(read) for read in reads] == [0, False, None, None, None]
+    assert await awaited(client.set("shop", "k", path=path).members()) == frozenset()
 
 
 async def test_reads_a_value_that_is_too_large_for_the_update_response(
     node: ScriptedNode, make_client: MakeClient
 ) -> None:
-    node.tells_value = False
+    node.returns_value = False
     # With omit_data, a counter would read as 0.
     client = make_client(node, read=ReadOptions(omit_data=True))
-    assert await settled(client.counter("shop", "visits").add(2)) == 2
+    assert await awaited(client.counter("shop", "visits").add(2)) == 2
     _, read = node.received[-1]
     assert isinstance(read, kv_pb2.GetRequest)
     assert not read.options.omit_data
@@ -294,25 +294,25 @@ async def test_type_mismatch_is_an_error(node: ScriptedNode, make_client: MakeCl
     pipeline = client.pipeline()
 
     async def piped() -> Any:
-        return await finished(await settled(pipeline.get("shop", "k")))
+        return await finished(await awaited(pipeline.get("shop", "k")))
 
     async def read() -> Any:
-        return await settled(client.get("shop", "k"))
+        return await awaited(client.get("shop", "k"))
 
     async def counted() -> Any:
-        return await settled(client.counter("shop", "k").value())
+        return await awaited(client.counter("shop", "k").value())
 
     merged = types_pb2.Version(merged=types_pb2.MergedValue(count=1))
     put = types_pb2.Version(value=types_pb2.Value(data=b"milk"))
     errors: list[object] = []
-    for held, ask in ((merged, read), (merged, piped), (put, counted)):
+    for held, operation in ((merged, read), (merged, piped), (put, counted)):
         node.held = held
         with pytest.raises(KindredError) as raised:
-            await ask()
+            await operation()
         errors.append(raised.value)
     node.held = merged
     errors += [item.result for item in await listed(client.batch_get([("shop", "k")]))]
-    await settled(pipeline.close())
+    await awaited(pipeline.close())
     for error in errors:
         assert isinstance(error, KindredError)
         assert error.reason is Reason.TYPE_MISMATCH

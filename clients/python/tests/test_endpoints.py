@@ -35,13 +35,13 @@ def test_uses_round_robin_order_when_all_are_broken() -> None:
 
 def test_uses_a_discovered_endpoint_when_all_configured_ones_are_broken() -> None:
     endpoints = all_ready("a:1", "b:1")
-    learned = endpoints.index_of("c:1")
-    endpoints.ready(learned)
+    discovered = endpoints.index_of("c:1")
+    endpoints.ready(discovered)
     endpoints.broke(0)
     assert {endpoints.pick() for _ in range(4)} == {1}
     endpoints.broke(1)
-    assert {endpoints.pick() for _ in range(4)} == {learned}
-    assert endpoints.pick((), [learned]) in (0, 1)
+    assert {endpoints.pick() for _ in range(4)} == {discovered}
+    assert endpoints.pick((), [discovered]) in (0, 1)
 
 
 def test_prefers_a_ready_endpoint_to_a_connecting_one() -> None:
@@ -79,25 +79,25 @@ def test_prefers_working_replicas_in_order() -> None:
 
 def test_discovered_endpoints_are_excluded_from_round_robin() -> None:
     endpoints = all_ready("a:1", "b:1")
-    learnt = endpoints.index_of("d:1")
-    assert learnt == 2
+    discovered = endpoints.index_of("d:1")
+    assert discovered == 2
     assert endpoints.index_of("b:1") == 1
     assert endpoints.index_of("d:1") == 2
-    assert endpoints.pick((learnt,)) == learnt
-    endpoints.broke(learnt)
-    assert endpoints.pick((learnt,)) in (0, 1)
+    assert endpoints.pick((discovered,)) == discovered
+    endpoints.broke(discovered)
+    assert endpoints.pick((discovered,)) in (0, 1)
     assert {endpoints.pick() for _ in range(6)} == {0, 1}
 
 
 def test_reports_each_endpoint_failure_once() -> None:
     endpoints = all_ready("a:1", "b:1")
-    told: list[int] = []
-    endpoints.on_unreachable = told.append
+    reported: list[int] = []
+    endpoints.on_unreachable = reported.append
     endpoints.broke(1)
     endpoints.broke(1)
     endpoints.ready(1)
     endpoints.broke(1)
-    assert told == [1, 1]
+    assert reported == [1, 1]
 
 
 def test_rejects_invalid_endpoints() -> None:

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from both_clients import MakeClient, listed, settled
+from both_clients import MakeClient, awaited, listed
 from scripted_node import ScriptedNode
 
 from kindred import _wire
@@ -26,7 +26,7 @@ def test_key_message_includes_the_group() -> None:
     assert _wire.key_message("b/", b"k") == key(bucket="b/", key=b"k")
     for place in ("b", "b/g", "b/visits/ann"):
         named = _wire.key_message(place, b"k")
-        assert (_wire.place_of(named), _wire.own_name(named)) == (place, b"k")
+        assert (_wire.place_of(named), _wire.key_name(named)) == (place, b"k")
 
 
 def test_keys_of_a_group_share_a_token() -> None:
@@ -47,7 +47,7 @@ async def test_group_scan_yields_the_keys_of_the_group(node: ScriptedNode, make_
     node.streams = [[kv_pb2.ScanResponse(rows=[row], done=True)] for _ in range(2)]
     client = make_client(node)
     assert await listed(client.scan("b/g", prefix="k", reverse=True)) == [b"k"]
-    assert await settled(client.count("b")) == 0
+    assert await awaited(client.count("b")) == 0
     requests: list[Any] = [request for _, request in node.received]
     assert [(each.range.bucket, each.range.group, each.reverse) for each in requests] == [
         ("b", b"g", True),

@@ -8,7 +8,7 @@ from typing import Any
 
 import grpc
 import pytest
-from play import World, broken, refused
+from play import World, broken, rejected
 
 from kindred import (
     Found,
@@ -27,7 +27,7 @@ from kindred._steps import Call
 from kindred.v1 import kv_pb2, types_pb2
 
 DONE = kv_pb2.PutResponse(applied=True, revision=7, context=b"written", versions_held=1)
-REFUSED = kv_pb2.PutResponse(applied=False, revision=9, context=b"seen")
+REJECTED = kv_pb2.PutResponse(applied=False, revision=9, context=b"seen")
 TOUCHED = kv_pb2.TouchResponse(applied=True, context=b"written")
 TTL = timedelta(seconds=10)
 
@@ -48,8 +48,8 @@ def test_false_condition_returns_not_applied() -> None:
     current = kv_pb2.GetResponse(
         state=kv_pb2.GetResponse.STATE_FOUND, versions=[types_pb2.Version(value=types_pb2.Value(data=b"y"))]
     )
-    answer = kv_pb2.DeleteResponse(applied=False, revision=9, context=b"seen", current=current)
-    world = World([answer])
+    response = kv_pb2.DeleteResponse(applied=False, revision=9, context=b"seen", current=current)
+    world = World([response])
     steps = world.operations.compare_and_delete("locks", "a", {"data": "x", "return_current": True})
     match world.run(steps):
         case NotApplied(revision=9, current=Found(value), outcome=Outcome.NOT_APPLIED) as result:
@@ -66,7 +66,7 @@ def test_false_condition_returns_not_applied() -> None:
 def test_not_applied_after_a_lost_response_is_certain_only_for_revisions(
     condition: Any, outcome: Outcome
 ) -> None:
-    world = World([broken(), REFUSED])
+    world = World([broken(), REJECTED])
     result = world.run(world.operations.compare_and_set("locks", "a", "x", condition))
     assert isinstance(result, NotApplied)
     assert result.outcome is outcome
@@ -81,11 +81,11 @@ def test_requires_exactly_one_condition() -> None:
 
 
 def test_exact_counter_reports_when_a_failed_addition_may_count() -> None:
-    lost = refused(Reason.CONTENTION, Outcome.UNKNOWN, safe_to_retry=False)
-    expired = refused(Reason.WRITER_EXPIRED)
-    begun = kv_pb2.UpdateResponse(writer_id=b"w")
+    lost = rejected(Reason.CONTENTION, Outcome.UNKNOWN, safe_to_retry=False)
+    expired = rejected(Reason.WRITER_EXPIRED)
+    new_row = kv_pb2.UpdateResponse(writer_id=b"w")
     three, four = (kv_pb2.UpdateResponse(value=types_pb2.MergedValue(count=count)) for count in (3, 4))
-    world = World([begun, lost, expired, begun, three, expired, begun, four])
+    world = World([new_row, lost, expired, new_row, three, expired, new_row, four])
     visits = Field(world.operations, "shop", "visits", exact=True)
     for amount, outcome in ((5, Outcome.UNKNOWN), (2, Outcome.NOT_APPLIED)):
         with pytest.raises(KindredError) as raised:
@@ -99,18 +99,18 @@ def test_exact_counter_reports_when_a_failed_addition_may_count() -> None:
 
 
 def test_write_is_flagged_when_it_may_be_a_retry() -> None:
-    marks: list[bool] = []
-    answers = iter(
-        [refused(Reason.NODE_DRAINING), refused(Reason.CONTENTION, Outcome.UNKNOWN), kv_pb2.PutResponse()]
+    retry_flags: list[bool] = []
+    responses = iter(
+        [rejected(Reason.NODE_DRAINING), rejected(Reason.CONTENTION, Outcome.UNKNOWN), kv_pb2.PutResponse()]
     )
 
-    def answer(call: Call) -> Any:
-        marks.append(call.request.options.retry)  # type: ignore[attr-defined]
-        return next(answers)
+    def respond(call: Call) -> Any:
+        retry_flags.append(call.request.options.retry)  # type: ignore[attr-defined]
+        return next(responses)
 
-    world = World(answer)
+    world = World(respond)
     world.run(world.operations.put("carts", "ann", b"milk"))
-    assert marks == [False, False, True]
+    assert retry_flags == [False, False, True]
 
 
 def take(world: World, wait: timedelta | None = None) -> locks.Holding:
@@ -118,7 +118,7 @@ def take(world: World, wait: timedelta | None = None) -> locks.Holding:
 
 
 def test_waits_for_a_lock() -> None:
-    world = World([REFUSED, REFUSED, DONE])
+    world = World([REJECTED, REJECTED, DONE])
     holding = take(world)
     assert holding.token == 7
     assert len(world.pauses) == 2
@@ -126,7 +126,7 @@ def test_waits_for_a_lock() -> None:
 
 
 def test_lock_wait_times_out() -> None:
-    world = World(lambda _: REFUSED)
+    world = World(lambda _: REJECTED)
     began = world.now
     with pytest.raises(KindredError) as raised:
         take(world, timedelta(seconds=3))
@@ -137,22 +137,22 @@ def test_lock_wait_times_out() -> None:
 
 def test_replayed_acquisition_requires_a_successful_touch() -> None:
     replayed = kv_pb2.PutResponse(applied=True, revision=7, report=types_pb2.WriteReport(replayed=True))
-    world = World([replayed, refused(Reason.CONFLICT), replayed, TOUCHED])
+    world = World([replayed, rejected(Reason.CONFLICT), replayed, TOUCHED])
     take(world)
     assert [call.method for call in world.calls] == ["Put", "Touch", "Put", "Touch"]
 
 
-def kept(answer: Callable[[Call], Any]) -> tuple[World, locks.Holding]:
+def kept(respond: Callable[[Call], Any]) -> tuple[World, locks.Holding]:
     """Acquires a lock and renews it until it is lost."""
-    world = World(lambda call: DONE if call.method == "Put" else answer(call))
+    world = World(lambda call: DONE if call.method == "Put" else respond(call))
     holding = take(world)
     world.run(locks.keep(holding))
     return world, holding
 
 
 def test_renews_a_lock_until_a_touch_is_rejected() -> None:
-    answers = iter([TOUCHED, broken(), TOUCHED, refused(Reason.CONFLICT)])
-    world, _ = kept(lambda _: next(answers))
+    responses = iter([TOUCHED, broken(), TOUCHED, rejected(Reason.CONFLICT)])
+    world, _ = kept(lambda _: next(responses))
     touches = [call.request for call in world.calls[1:]]
     assert [request.context for request in touches] == [b"written"] * 4  # type: ignore[attr-defined]
 
@@ -160,7 +160,7 @@ def test_renews_a_lock_until_a_touch_is_rejected() -> None:
 def test_unconfirmed_lock_is_lost_before_it_expires() -> None:
     confirmed: list[float] = []
 
-    def answer(call: Call) -> Any:
+    def respond(call: Call) -> Any:
         if call.method == "Put":
             return DONE
         if len(confirmed) == 3:
@@ -168,7 +168,7 @@ def test_unconfirmed_lock_is_lost_before_it_expires() -> None:
         confirmed.append(world.now)
         return TOUCHED
 
-    world = World(answer)
+    world = World(respond)
     holding = take(world)
     world.run(locks.keep(holding))
     assert world.now == pytest.approx(confirmed[-1] + 10)
@@ -182,13 +182,13 @@ def test_closed_client_stops_renewing_a_lock() -> None:
 
 @pytest.mark.parametrize("reason", [Reason.CONFLICT, Reason.REQUEST_FORGOTTEN])
 def test_releasing_a_lost_lock_is_harmless(reason: Reason) -> None:
-    world = World([DONE, refused(reason)])
+    world = World([DONE, rejected(reason)])
     world.run(locks.release(take(world)))
     assert world.calls[-1].request.context == b"written"  # type: ignore[attr-defined]
 
 
 def test_full_exact_counter_undoes_failed_additions_before_starting_a_new_row() -> None:
-    lost = refused(Reason.CONTENTION, Outcome.UNKNOWN, safe_to_retry=False)
+    lost = rejected(Reason.CONTENTION, Outcome.UNKNOWN, safe_to_retry=False)
     done = kv_pb2.UpdateResponse(writer_id=b"w", value=types_pb2.MergedValue(count=1))
     world = World([done, done, lost, done, done, done])
     visits = Field(world.operations, "shop", "visits", exact=True)

@@ -32,11 +32,11 @@ _VERIFY = f"{_LAST}Tls handshake failed (TSI_PROTOCOL_FAILURE): SSL_ERROR_SSL: C
         (f"{_LAST}No route to host", "No route to host", False),
     ],
 )
-def test_message_names_the_cause(details: str, text: str, mistake: bool) -> None:
+def test_message_names_the_cause(details: str, text: str, misconfigured: bool) -> None:
     found = no_connection(details)
     assert found is not None
     assert text in found.text
-    assert found.mistake is mistake
+    assert found.misconfigured is misconfigured
 
 
 def test_broken_connection_is_not_a_connect_failure() -> None:

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta, timezone
 
 import grpc
 import pytest
-from play import World, broken, refused
+from play import World, broken, rejected
 
 from kindred import (
     Absent,
@@ -50,7 +50,7 @@ def test_absent_result_has_a_context() -> None:
 
 @pytest.mark.parametrize("reason", TRANSIENT)
 def test_retries_transient_failures_on_another_endpoint(reason: Reason) -> None:
-    world = World([refused(reason, Outcome.UNKNOWN), refused(reason), STORED])
+    world = World([rejected(reason, Outcome.UNKNOWN), rejected(reason), STORED])
     world.run(world.operations.put("carts", "ann", b"milk"))
     assert len({call.endpoint for call in world.calls}) == 3
     request_ids = {call.request.options.request_id for call in world.calls}  # type: ignore[attr-defined]
@@ -60,7 +60,7 @@ def test_retries_transient_failures_on_another_endpoint(reason: Reason) -> None:
 
 @pytest.mark.parametrize("reason", [reason for reason in Reason if reason not in TRANSIENT])
 def test_does_not_retry_permanent_failures(reason: Reason) -> None:
-    world = World([refused(reason, code=grpc.StatusCode.FAILED_PRECONDITION)])
+    world = World([rejected(reason, code=grpc.StatusCode.FAILED_PRECONDITION)])
     with pytest.raises(KindredError) as raised:
         world.run(world.operations.put("carts", "ann", b"milk"))
     assert raised.value.reason is reason
@@ -71,7 +71,7 @@ def test_does_not_retry_permanent_failures(reason: Reason) -> None:
 
 
 def test_does_not_retry_if_the_server_marks_it_unsafe() -> None:
-    world = World([refused(Reason.RETRY_UNSAFE, Outcome.UNKNOWN, safe_to_retry=False)])
+    world = World([rejected(Reason.RETRY_UNSAFE, Outcome.UNKNOWN, safe_to_retry=False)])
     with pytest.raises(KindredError) as raised:
         world.run(world.operations.delete("carts", "ann"))
     assert raised.value.outcome is Outcome.UNKNOWN
@@ -79,7 +79,7 @@ def test_does_not_retry_if_the_server_marks_it_unsafe() -> None:
 
 
 def test_backoff_doubles_up_to_one_second() -> None:
-    world = World([refused(Reason.NODE_DRAINING)] * 9, attempts=9, timeout=60)
+    world = World([rejected(Reason.NODE_DRAINING)] * 9, attempts=9, timeout=60)
     with pytest.raises(KindredError) as raised:
         world.run(world.operations.get("carts", "ann"))
     assert world.pauses == [0.025, 0.05, 0.1, 0.2, 0.4, 0.8, 1.0, 1.0]
@@ -87,21 +87,21 @@ def test_backoff_doubles_up_to_one_second() -> None:
 
 
 def test_backoff_has_full_jitter() -> None:
-    world = World([refused(Reason.NODE_DRAINING), ABSENT])
-    world.chance = 0.0
+    world = World([rejected(Reason.NODE_DRAINING), ABSENT])
+    world.jitter = 0.0
     world.run(world.operations.get("carts", "ann"))
     assert world.pauses == [0.0]
 
 
 def test_retry_after_sets_the_minimum_delay() -> None:
-    overloaded = refused(Reason.NODE_OVERLOADED, retry_after=timedelta(seconds=0.7))
+    overloaded = rejected(Reason.NODE_OVERLOADED, retry_after=timedelta(seconds=0.7))
     world = World([overloaded, ABSENT])
     world.run(world.operations.get("carts", "ann"))
     assert world.pauses == [0.7]
 
 
 def test_does_not_wait_past_the_deadline() -> None:
-    overloaded = refused(Reason.NODE_OVERLOADED, retry_after=timedelta(seconds=6))
+    overloaded = rejected(Reason.NODE_OVERLOADED, retry_after=timedelta(seconds=6))
     world = World([overloaded])
     with pytest.raises(KindredError) as raised:
         world.run(world.operations.put("carts", "ann", b"milk"))
@@ -110,14 +110,14 @@ def test_does_not_wait_past_the_deadline() -> None:
 
 
 def test_each_attempt_gets_the_remaining_time() -> None:
-    overloaded = refused(Reason.NODE_OVERLOADED, retry_after=timedelta(seconds=2))
+    overloaded = rejected(Reason.NODE_OVERLOADED, retry_after=timedelta(seconds=2))
     world = World([overloaded, overloaded, ABSENT], timeout=5)
     world.run(world.operations.get("carts", "ann"))
     assert [call.timeout for call in world.calls] == pytest.approx([5, 3, 1])
 
 
 def test_unknown_outcome_stays_unknown() -> None:
-    world = World([broken(), refused(Reason.NODE_DRAINING)], attempts=2)
+    world = World([broken(), rejected(Reason.NODE_DRAINING)], attempts=2)
     with pytest.raises(KindredError) as raised:
         world.run(world.operations.put("carts", "ann", b"milk"))
     assert raised.value.outcome is Outcome.UNKNOWN
@@ -149,7 +149,7 @@ def test_reads_have_no_outcome() -> None:
 
 
 def test_reports_the_previous_failure_instead_of_the_client_deadline() -> None:
-    timed_out = refused(Reason.QUORUM_TIMEOUT, Outcome.UNKNOWN, code=grpc.StatusCode.DEADLINE_EXCEEDED)
+    timed_out = rejected(Reason.QUORUM_TIMEOUT, Outcome.UNKNOWN, code=grpc.StatusCode.DEADLINE_EXCEEDED)
     cut_off = broken(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
     world = World([timed_out, cut_off], attempts=2)
     with pytest.raises(KindredError) as raised:

@@ -41,11 +41,11 @@ def test_empty_bucket_name_means_the_default_bucket() -> None:
 
 def test_top_bits_select_the_replicas() -> None:
     placement = Placement(FOUR_PARTITIONS, ["a:1", "b:2", "x:9"].index)
-    assert placement.home_ids(0) == ["n1", "n2"]
-    assert placement.home_ids((1 << 62) - 1) == ["n1", "n2"]
-    assert placement.home_ids(1 << 62) == ["n2", "n3"]
-    assert placement.home_ids((1 << 64) - 1) == ["n1", "n3"]
-    assert placement.homes((1 << 64) - 1) == [0, 2]
+    assert placement.replica_ids(0) == ["n1", "n2"]
+    assert placement.replica_ids((1 << 62) - 1) == ["n1", "n2"]
+    assert placement.replica_ids(1 << 62) == ["n2", "n3"]
+    assert placement.replica_ids((1 << 64) - 1) == ["n1", "n3"]
+    assert placement.replicas((1 << 64) - 1) == [0, 2]
 
 
 def test_single_partition_uses_no_bits() -> None:
@@ -56,20 +56,20 @@ def test_single_partition_uses_no_bits() -> None:
         nodes=[topology_pb2.PlacementNode(id="n1", address="a:1")],
         homes=[0],
     )
-    assert Placement(response, ["a:1"].index).home_ids((1 << 64) - 1) == ["n1"]
+    assert Placement(response, ["a:1"].index).replica_ids((1 << 64) - 1) == ["n1"]
 
 
 def test_fetches_the_placement_once_per_map_version() -> None:
     placements = Placements(["a:1", "b:2", "x:9"].index)
-    assert placements.ask("carts", 100.0)
-    assert not placements.ask("carts", 100.5)
-    assert placements.ask("carts", 101.0)
-    placements.learn("carts", FOUR_PARTITIONS)
+    assert placements.should_fetch("carts", 100.0)
+    assert not placements.should_fetch("carts", 100.5)
+    assert placements.should_fetch("carts", 101.0)
+    placements.store("carts", FOUR_PARTITIONS)
     placements.saw("carts", 7)
-    assert not placements.ask("carts", 200.0)
+    assert not placements.should_fetch("carts", 200.0)
     placements.saw("carts", 8)
-    assert placements.ask("carts", 200.0)
-    assert not placements.ask("carts", 200.5)
+    assert placements.should_fetch("carts", 200.0)
+    assert not placements.should_fetch("carts", 200.5)
 
 
 def test_ignores_a_placement_with_an_unknown_hash() -> None:
@@ -77,8 +77,8 @@ def test_ignores_a_placement_with_an_unknown_hash() -> None:
     response = topology_pb2.GetPlacementResponse()
     response.CopyFrom(FOUR_PARTITIONS)
     response.hash = "xxh128"
-    placements.learn("carts", response)
-    assert placements.homes("carts", b"ann") == ()
+    placements.store("carts", response)
+    assert placements.replicas("carts", b"ann") == ()
 
 
 def test_routes_each_key_to_its_first_replica() -> None:
@@ -96,15 +96,15 @@ def test_routes_each_key_to_its_first_replica() -> None:
     assert [call.method for call in world.calls].count("GetPlacement") == 1
     for call in world.calls[1:]:
         assert isinstance(call.request, kv_pb2.GetRequest)
-        assert call.endpoint == placement.homes(token_of("carts", call.request.key.key))[0]
+        assert call.endpoint == placement.replicas(token_of("carts", call.request.key.key))[0]
     assert {call.endpoint for call in world.calls[1:]} == {0, 1, 2}
 
 
 def test_fetches_the_default_placement_once_under_either_name() -> None:
     placements = Placements(["a:1", "b:2", "x:9"].index)
-    assert placements.ask("", 100.0)
-    placements.learn("", FOUR_PARTITIONS)
-    assert not placements.ask("default", 200.0)
-    assert placements.homes("default", b"ann") == placements.homes("", b"ann") != ()
+    assert placements.should_fetch("", 100.0)
+    placements.store("", FOUR_PARTITIONS)
+    assert not placements.should_fetch("default", 200.0)
+    assert placements.replicas("default", b"ann") == placements.replicas("", b"ann") != ()
     placements.saw("default", 8)
-    assert placements.ask("", 200.0)
+    assert placements.should_fetch("", 200.0)

@@ -10,7 +10,7 @@ from typing import Any
 
 import grpc
 import pytest
-from both_clients import MakeClient, listed, settled
+from both_clients import MakeClient, awaited, listed
 from google.protobuf.timestamp_pb2 import Timestamp
 from scripted_node import ScriptedNode, fail
 
@@ -43,7 +43,7 @@ def text_of(token: str) -> str:
     return base64.urlsafe_b64decode(token + "=" * (-len(token) % 4)).decode()
 
 
-async def begun(source: Any, count: int) -> list[Any]:
+async def first_items(source: Any, count: int) -> list[Any]:
     """Returns the first `count` items and exits the loop."""
     items: list[Any] = []
     if hasattr(source, "__aiter__"):
@@ -90,7 +90,7 @@ async def test_resume_token_of_an_abandoned_scan_skips_no_keys(
 
     node.streams = [[note_end, page("ab", "behind b"), page("cd", "behind d"), stay_open]]
     scan = make_client(node).scan("b")
-    assert await begun(scan, 4) == [b"a", b"b", b"c", b"d"]
+    assert await first_items(scan, 4) == [b"a", b"b", b"c", b"d"]
     assert (scan.done, text_of(scan.resume_token)) == (False, "behind b")
     assert await asyncio.to_thread(ended.wait, 30)
 
@@ -115,7 +115,7 @@ async def test_scan_fails_immediately_on_permanent_errors_and_otherwise_at_the_t
     assert (raised.value.reason, raised.value.attempts) == (Reason.BUCKET_UNKNOWN, 1)
     node.streams = [[DRAINING] for _ in range(100)]
     with pytest.raises(KindredError) as raised:
-        await settled(make_client(node, timeout=0.3, attempts=1).count("b"))
+        await awaited(make_client(node, timeout=0.3, attempts=1).count("b"))
     assert raised.value.reason is Reason.NODE_DRAINING
     assert raised.value.attempts > 1
 
@@ -140,7 +140,7 @@ async def test_count_and_scan_values(node: ScriptedNode, make_client: MakeClient
     rows = [kv_pb2.ScanRow(key=types_pb2.Key(key=b"a"), result=state) for state in states]
     node.streams = [[page("", "end", done=True)], [kv_pb2.ScanResponse(rows=rows, done=True)]]
     client = make_client(node)
-    assert await settled(client.count("b")) == 7
+    assert await awaited(client.count("b")) == 7
     (key, merged), (_, absent) = await listed(client.scan_values("b"))
     assert key == b"a"
     assert isinstance(merged, Merged)
@@ -164,7 +164,7 @@ async def test_watch_yields_changed_gap_and_synced_events(
         ],
     ]
     watch = make_client(node).watch("b", key="a", include_current=True)
-    events = await begun(watch, 5)
+    events = await first_items(watch, 5)
     assert [type(event) for event in events] == [Synced, Gap, Changed, Synced, Changed]
     assert (events[2].key, type(events[2].state), events[2].replayed) == (b"a", Absent, True)
     assert text_of(watch.resume_token) == "3"

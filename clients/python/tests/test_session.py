@@ -17,13 +17,13 @@ def world_of_contexts() -> World:
     """Gives each response a new context: c1, c2, and so on."""
     numbers = itertools.count(1)
 
-    def answer(call: Call) -> object:
+    def respond(call: Call) -> object:
         context = b"c%d" % next(numbers)
         if isinstance(call.request, kv_pb2.GetRequest):
             return kv_pb2.GetResponse(state=kv_pb2.GetResponse.STATE_ABSENT, context=context)
         return kv_pb2.PutResponse(context=context, versions_held=1)
 
-    return World(answer)
+    return World(respond)
 
 
 def test_reads_and_writes_use_the_last_context() -> None:
@@ -75,7 +75,7 @@ def test_update_starts_from_the_last_context() -> None:
 
 
 def test_remembers_the_context_of_an_update_conflict() -> None:
-    def answer(call: Call) -> object:
+    def respond(call: Call) -> object:
         if isinstance(call.request, kv_pb2.GetRequest):
             value = types_pb2.Version(value=types_pb2.Value(data=b"milk"))
             return kv_pb2.GetResponse(
@@ -83,7 +83,7 @@ def test_remembers_the_context_of_an_update_conflict() -> None:
             )
         return kv_pb2.PutResponse(context=b"written", versions_held=1)
 
-    world = World(answer)
+    world = World(respond)
     session = SessionOperations(world.operations, 10)
     with pytest.raises(ConflictError):
         world.run(session.update("carts", "ann", lambda current: b"eggs"))

@@ -13,7 +13,7 @@ from kindred import Dot, Resolver, Value, ValueLike, Version
 from kindred.resolvers import json_set_union, last_writer
 from kindred.testing import ResolverLawError, check_resolver
 
-SOMEWHEN = datetime(2026, 1, 1, tzinfo=timezone.utc)
+WRITTEN_AT = datetime(2026, 1, 1, tzinfo=timezone.utc)
 SETS: list[ValueLike] = [
     json.dumps(members) for members in ([], ["a"], ["b"], ["a", "c"], ["b", "a"], [1, {"x": [2]}])
 ]
@@ -78,7 +78,7 @@ def test_rejects_too_few_sample_values() -> None:
 
 def test_set_union_is_canonical() -> None:
     def version(data: str, metadata: dict[str, str]) -> Version:
-        return Version(Value(data.encode(), "", metadata), Dot(1, 1, 1), (), SOMEWHEN)
+        return Version(Value(data.encode(), "", metadata), Dot(1, 1, 1), (), WRITTEN_AT)
 
     united = json_set_union([version('["b", "a"]', {"by": "ann"}), version('["c","a"]', {"by": "ben"})])
     assert united == Value(b'["a","b","c"]', "application/json", {"by": "ben"})
@@ -86,4 +86,4 @@ def test_set_union_is_canonical() -> None:
 
 def test_set_union_rejects_non_arrays() -> None:
     with pytest.raises(ValueError, match="JSON arrays"):
-        json_set_union([Version(Value(b'{"a": 1}'), Dot(1, 1, 1), (), SOMEWHEN)])
+        json_set_union([Version(Value(b'{"a": 1}'), Dot(1, 1, 1), (), WRITTEN_AT)])

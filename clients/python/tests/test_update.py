@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import grpc
 import pytest
-from play import World, broken, refused
+from play import World, broken, rejected
 
 from kindred import (
     DELETE,
@@ -38,11 +38,11 @@ class Key:
         self.written = len(values)
         self.before_write = before_write or []
         """The values that other clients write concurrently, one before each of this client's writes."""
-        self.refuse: list[Failure] = []
+        self.rejections: list[Failure] = []
         self.clocks: dict[int, int] = {}
         """For each version, the number up to which its writer had seen all versions."""
 
-    def answer(self, call: Call) -> object:
+    def respond(self, call: Call) -> object:
         match call.request:
             case kv_pb2.GetRequest():
                 return self._state()
@@ -72,8 +72,8 @@ class Key:
         return kv_pb2.GetResponse(state=state, versions=versions, context=context)
 
     def _write(self, context: bytes, data: bytes | None) -> object:
-        if self.refuse:
-            return self.refuse.pop(0)
+        if self.rejections:
+            return self.rejections.pop(0)
         if self.before_write:
             self.written += 1
             self.versions[self.written] = self.before_write.pop(0)
@@ -81,9 +81,9 @@ class Key:
         self.versions = {number: held for number, held in self.versions.items() if number not in seen}
         self.written += 1
         self.versions[self.written] = data
-        answered = b",".join([*(b"%d" % number for number in seen), b"%d" % self.written])
+        response_context = b",".join([*(b"%d" % number for number in seen), b"%d" % self.written])
         dot = types_pb2.Dot(replica=1, epoch=1, counter=self.written)
-        return kv_pb2.PutResponse(context=answered, versions_held=len(self.versions), dot=dot)
+        return kv_pb2.PutResponse(context=response_context, versions_held=len(self.versions), dot=dot)
 
 
 def add(item: str) -> object:
@@ -97,7 +97,7 @@ def add(item: str) -> object:
 
 
 def run(key: Key, change: object, update_attempts: int | None = None, **options: object) -> object:
-    world = World(key.answer, update_attempts=update_attempts)
+    world = World(key.respond, update_attempts=update_attempts)
     steps = update(world.operations, "carts", "ann", change, **options)  # type: ignore[arg-type]
     return world.run(steps)
 
@@ -162,14 +162,14 @@ def test_succeeds_and_leaves_siblings_when_merging_times_out() -> None:
 def test_returns_when_another_writer_has_merged_the_write() -> None:
     key = Key(b'["eggs"]', before_write=[b'["tea"]'])
 
-    def answer(call: Call) -> object:
+    def respond(call: Call) -> object:
         if len(world.calls) == 3:
             # Another update has merged versions 2 and 3, concurrently with a third writer.
             key.versions = {4: b'["eggs","milk","tea"]', 5: b'["rice"]'}
             key.clocks = {4: 3}
-        return key.answer(call)
+        return key.respond(call)
 
-    world = World(answer)
+    world = World(respond)
     steps = update(world.operations, "carts", "ann", add("milk"), resolver=json_set_union)  # type: ignore[arg-type]
     result = world.run(steps)
     assert result.value == Value(b'["eggs","milk","rice","tea"]', "application/json")
@@ -202,7 +202,7 @@ def test_rejects_read_options_that_omit_versions_or_data(read: ReadOptions) -> N
 
 def test_merging_keeps_the_expiry_of_the_first_write() -> None:
     key = Key(b'["eggs"]', before_write=[b'["tea"]'])
-    world = World(key.answer)
+    world = World(key.respond)
     steps = update(
         world.operations,
         "carts",
@@ -212,15 +212,15 @@ def test_merging_keeps_the_expiry_of_the_first_write() -> None:
         ttl=timedelta(seconds=60),
     )
     world.run(steps)
-    first, settled = (call.request for call in world.calls if isinstance(call.request, kv_pb2.PutRequest))
+    first, merge = (call.request for call in world.calls if isinstance(call.request, kv_pb2.PutRequest))
     assert first.ttl.seconds == 60
-    assert settled.WhichOneof("expiry") == "keep_expiry"
+    assert merge.WhichOneof("expiry") == "keep_expiry"
 
 
 @pytest.mark.parametrize("bucket", ["", "default"])
 def test_empty_bucket_name_means_the_default_bucket(bucket: str) -> None:
     key = Key(b'["eggs"]', b'["tea"]')
-    world = World(key.answer, resolvers={"default": json_set_union})
+    world = World(key.respond, resolvers={"default": json_set_union})
     world.run(update(world.operations, bucket, "ann", add("milk")))  # type: ignore[arg-type]
     assert list(key.versions.values()) == [b'["eggs","milk","tea"]']
 
@@ -231,7 +231,7 @@ def test_empty_bucket_name_means_the_default_bucket(bucket: str) -> None:
 )
 def test_restarts_after_a_write_that_was_not_applied(reason: Reason) -> None:
     key = Key(b'["eggs"]')
-    key.refuse = [refused(reason, code=grpc.StatusCode.FAILED_PRECONDITION)]
+    key.rejections = [rejected(reason, code=grpc.StatusCode.FAILED_PRECONDITION)]
     seen: list[bytes | None] = []
 
     def change(current: Value | None) -> ValueLike:
@@ -246,20 +246,20 @@ def test_restarts_after_a_write_that_was_not_applied(reason: Reason) -> None:
 @pytest.mark.parametrize("update_attempts", [10, None])
 def test_attempts_or_timeout_limit_the_lost_races(update_attempts: int | None) -> None:
     key = Key(b'["eggs"]')
-    key.refuse = [refused(Reason.TOO_MANY_SIBLINGS, code=grpc.StatusCode.FAILED_PRECONDITION)] * 99
+    key.rejections = [rejected(Reason.TOO_MANY_SIBLINGS, code=grpc.StatusCode.FAILED_PRECONDITION)] * 99
     with pytest.raises(ConflictError) as raised:
         run(key, add("milk"), update_attempts=update_attempts)
     assert not raised.value.applied
     assert isinstance(raised.value.__cause__, KindredError)
     # The pauses of 1, 2, 4, ... 512 milliseconds and then of 1 second fill 5 seconds.
-    assert len(key.refuse) == 99 - (update_attempts or 14)
+    assert len(key.rejections) == 99 - (update_attempts or 14)
 
 
 def test_does_not_reapply_a_change_with_an_unknown_outcome() -> None:
     key = Key(b'["eggs"]')
-    key.refuse = [
+    key.rejections = [
         broken(),
-        *[refused(Reason.TOO_MANY_SIBLINGS, code=grpc.StatusCode.FAILED_PRECONDITION)] * 3,
+        *[rejected(Reason.TOO_MANY_SIBLINGS, code=grpc.StatusCode.FAILED_PRECONDITION)] * 3,
     ]
     with pytest.raises(KindredError) as raised:
         run(key, add("milk"))
@@ -281,7 +281,7 @@ def test_keep_writes_nothing_and_delete_deletes() -> None:
 
 def test_request_id_of_the_caller_applies_only_to_the_first_write() -> None:
     key = Key(b'["eggs"]', before_write=[b'["tea"]'])
-    world = World(key.answer)
+    world = World(key.respond)
     write = WriteOptions(request_id=b"0123456789abcdef")
     change = add("milk")
     world.run(

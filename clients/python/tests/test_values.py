@@ -14,7 +14,7 @@ from kindred.v1 import kv_pb2, types_pb2
 from kindred.values import Context, Dot, Found, ReadReport, Value, Version
 
 
-def answered(data: bytes = b"milk") -> Found:
+def read_result(data: bytes = b"milk") -> Found:
     message = types_pb2.Version(
         value=types_pb2.Value(data=data, content_type="text/plain", metadata={"by": "ann"}),
         dot=types_pb2.Dot(replica=7, epoch=1, counter=2),
@@ -39,25 +39,25 @@ def test_found_exposes_its_version_and_report() -> None:
         value, Dot(7, 1, 2), (Dot(7, 1, 1),), datetime(1970, 1, 2, tzinfo=timezone.utc), expire_time=None
     )
     report = ReadReport(Consistency.QUORUM, 3, 2, 0, False, "n1", 0)
-    match answered():
+    match read_result():
         case Found(seen, its_version, context, its_report):
             assert (seen, its_version, context, its_report) == (value, version, Context(b"seen"), report)
-    assert answered() == Found(value, version, Context(b"seen"), report)
-    assert hash(answered()) == hash(answered())
-    assert answered() != answered(b"bread")
-    assert answered() != "milk"
-    assert repr(answered()).startswith("Found(value=Value(data=b'milk', content_type='text/plain'")
+    assert read_result() == Found(value, version, Context(b"seen"), report)
+    assert hash(read_result()) == hash(read_result())
+    assert read_result() != read_result(b"bread")
+    assert read_result() != "milk"
+    assert repr(read_result()).startswith("Found(value=Value(data=b'milk', content_type='text/plain'")
 
 
 def test_found_can_be_copied_and_pickled() -> None:
-    found = answered()
+    found = read_result()
     assert pickle.loads(pickle.dumps(found)) == found
     assert copy.deepcopy(found) == found
     assert found.version is found.version
 
 
 def test_found_is_immutable() -> None:
-    found = answered()
+    found = read_result()
     with pytest.raises(AttributeError, match="cannot set value: Found is immutable"):
         found.value = Value(b"bread")
     with pytest.raises(AttributeError, match="cannot delete context: Found is immutable"):

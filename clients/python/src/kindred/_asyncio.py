@@ -72,7 +72,7 @@ class Connections:
                 step = steps.send(reply)
             except StopIteration as done:
                 return cast(T, done.value)
-            reply = await self._carry_out(step)
+            reply = await self._execute(step)
 
     async def run_batch(self, batch: Batch[R]) -> AsyncIterator[BatchItem[R]]:
         """Makes the calls of a batch and yields the completed items after each call."""
@@ -95,7 +95,7 @@ class Connections:
             call = make(request, timeout=timeout, metadata=self.metadata)
             try:
                 async for response in call:
-                    item = batch.answered(response)
+                    item = batch.on_response(response)
                     if item is not None:
                         items.append(item)
             finally:
@@ -133,7 +133,7 @@ class Connections:
                 failure = self._when_cancelled(error)
             await asyncio.sleep(stream._ended(failure))
 
-    async def _carry_out(self, step: Step) -> Any:
+    async def _execute(self, step: Step) -> Any:
         match step:
             case Call(method, request, endpoint, timeout):
                 try:

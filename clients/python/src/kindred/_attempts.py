@@ -10,7 +10,7 @@ from kindred.errors import ClientClosedError, KindredError, Outcome
 FIRST_DELAY_S = 0.025
 DELAY_MAX_S = 1.0
 # An attempt with less time left than this would only hit the deadline.
-_WORTH_TRYING_S = 0.005
+_ATTEMPT_MIN_S = 0.005
 
 
 class Attempts:
@@ -27,7 +27,7 @@ class Attempts:
         self._maybe_applied = False
         self._error: tuple[Failure, str] | None = None
 
-    def failed(self, failure: Failure, endpoint: str, now: float, chance: float) -> float | None:
+    def failed(self, failure: Failure, endpoint: str, now: float, jitter: float) -> float | None:
         """Records a failed attempt. Returns the delay before the next one in seconds, or None to give up.
 
         `jitter` is uniform between 0 and 1. Full jitter prevents clients that failed together from
@@ -39,13 +39,13 @@ class Attempts:
             return None
         self.made += 1
         self._maybe_applied = self._maybe_applied or failure.maybe_applied
-        if self._error is None or not _says_less(failure, self._error[0]):
+        if self._error is None or not _is_less_informative(failure, self._error[0]):
             self._error = (failure, endpoint)
         if not failure.transient or self.made >= self._limit:
             return None
         backoff = min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(self.made - 1, 10))
-        delay = max(failure.retry_after, chance * backoff)
-        return delay if now + delay + _WORTH_TRYING_S < self.deadline else None
+        delay = max(failure.retry_after, jitter * backoff)
+        return delay if now + delay + _ATTEMPT_MIN_S < self.deadline else None
 
     def error(self) -> KindredError:
         """Returns the error for the caller. Requires a failed attempt or a closed client."""
@@ -81,10 +81,10 @@ class Attempts:
         return Outcome.UNKNOWN if self._maybe_applied else Outcome.NOT_APPLIED
 
 
-def _says_less(failure: Failure, before: Failure) -> bool:
+def _is_less_informative(failure: Failure, before: Failure) -> bool:
     """Returns True if the previous failure is more useful to the caller than the new one."""
     if failure.no_connection and before.no_connection:
         # A configuration error is more useful than a report that another node is down.
-        return before.no_connection.mistake and not failure.no_connection.mistake
+        return before.no_connection.misconfigured and not failure.no_connection.misconfigured
     # The client's own deadline interrupted this attempt.
     return failure.code is grpc.StatusCode.DEADLINE_EXCEEDED and failure.detail is None

@@ -86,14 +86,14 @@ class Batch(Generic[R]):
         self._request_ids = request_ids
         self._request_of = request_of
         self._result_of = result_of
-        self._begun_at: float | None = None
+        self._started_at: float | None = None
         self._stopped_for = 0.0
         self._whole = self._attempts(b"")
         self._attempts_of: dict[int, Attempts] = {}
         self._pending = list(range(len(items)))
-        self._unanswered: set[int] = set()
+        self._awaiting_response: set[int] = set()
         self._again: list[int] = []
-        self._any_answer = False
+        self._any_response = False
         self._delay = 0.0
         self._tried: list[int] = []
         self.endpoint = 0
@@ -101,25 +101,25 @@ class Batch(Generic[R]):
     @property
     def pending(self) -> bool:
         """True if another call is needed. Even an empty batch is sent once, so the server validates it."""
-        return bool(self._pending) or self._begun_at is None
+        return bool(self._pending) or self._started_at is None
 
     def request(self) -> tuple[Any, float]:
         """Returns the next request, which goes to `endpoint`, and its timeout in seconds."""
-        if self._begun_at is None:
-            self._begun_at = self._operations.clock()
+        if self._started_at is None:
+            self._started_at = self._operations.clock()
         self.endpoint = self._operations.endpoints.pick((), self._tried)
-        self._unanswered = set(self._pending)
+        self._awaiting_response = set(self._pending)
         self._again = []
         self._delay = 0.0
         return self._request_of([self._items[index] for index in self._pending]), max(
             0.001, self._settings.timeout - self._elapsed()
         )
 
-    def answered(self, response: Any) -> BatchItem[R] | None:
+    def on_response(self, response: Any) -> BatchItem[R] | None:
         """Handles one response. Returns the item's result, or None if the item will be retried."""
         index = self._pending[response.index]
-        self._unanswered.discard(index)
-        self._any_answer = True
+        self._awaiting_response.discard(index)
+        self._any_response = True
         if not response.HasField("status"):
             try:
                 return BatchItem(index, self._result_of(response))
@@ -133,15 +133,15 @@ class Batch(Generic[R]):
         Raises if the whole batch fails before any response arrives.
         """
         results: list[BatchItem[R]] = []
-        if failure is None and self._unanswered:
+        if failure is None and self._awaiting_response:
             failure = Failure(grpc.StatusCode.UNAVAILABLE, "the stream ended before all results arrived")
         if failure is not None:
             if failure.broken:
                 self._operations.endpoints.broke(self.endpoint)
             give_up = self._failed(self._whole, failure) is None
-            if give_up and not self._any_answer:
+            if give_up and not self._any_response:
                 raise self._whole.error()
-            for index in sorted(self._unanswered):
+            for index in sorted(self._awaiting_response):
                 item = self._item_failed(index, failure)
                 if item is not None:
                     results.append(item)
@@ -161,7 +161,7 @@ class Batch(Generic[R]):
     def _elapsed(self) -> float:
         """Returns how many seconds of the timeout the batch has used."""
         now = self._operations.clock()
-        return 0.0 if self._begun_at is None else now - self._begun_at - self._stopped_for
+        return 0.0 if self._started_at is None else now - self._started_at - self._stopped_for
 
     def _item_failed(self, index: int, failure: Failure) -> BatchItem[R] | None:
         attempts = self._attempts_of.get(index)
@@ -179,7 +179,7 @@ class Batch(Generic[R]):
     def _failed(self, attempts: Attempts, failure: Failure) -> float | None:
         operations = self._operations
         address = operations.endpoints.addresses[self.endpoint]
-        return attempts.failed(failure, address, self._elapsed(), operations.chance())
+        return attempts.failed(failure, address, self._elapsed(), operations.jitter())
 
     def _attempts(self, request_id: bytes) -> Attempts:
         write = self.method == "BatchWrite"

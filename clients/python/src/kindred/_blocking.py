@@ -119,7 +119,7 @@ class Connections:
             except StopIteration as done:
                 result: T = done.value
                 return result
-            reply = self._carry_out(step, cancellation)
+            reply = self._execute(step, cancellation)
 
     def run_batch(self, batch: Batch[R], cancellation: Cancellation | None) -> Iterator[BatchItem[R]]:
         """Makes the calls of a batch and yields the completed items after each call."""
@@ -145,7 +145,7 @@ class Connections:
             try:
                 with cancellation._covers(call) if cancellation else nullcontext():
                     for response in call:
-                        item = batch.answered(response)
+                        item = batch.on_response(response)
                         if item is not None:
                             items.append(item)
             finally:
@@ -179,7 +179,7 @@ class Connections:
                 failure = self._when_closed(error)
             _sleep(stream._ended(failure), cancellation)
 
-    def _carry_out(self, step: Step, cancellation: Cancellation | None) -> Any:
+    def _execute(self, step: Step, cancellation: Cancellation | None) -> Any:
         if isinstance(step, Call):
             try:
                 make = self.methods(step.endpoint)[step.method]
@@ -237,18 +237,18 @@ class Connections:
             if channel is None or endpoint in self._watches:
                 return
             connecting = self._watches[endpoint] = threading.Event()
-        asked = connect
+        connect_requested = connect
 
         def changed(state: grpc.ChannelConnectivity) -> None:
-            nonlocal asked
+            nonlocal connect_requested
             if state is grpc.ChannelConnectivity.IDLE:
-                if not asked:
-                    asked = True
+                if not connect_requested:
+                    connect_requested = True
                     connecting.clear()
                     channel.unsubscribe(changed)
                     channel.subscribe(changed, try_to_connect=True)
                 return
-            asked = False
+            connect_requested = False
             connecting.set()
             if state is grpc.ChannelConnectivity.READY:
                 channel.unsubscribe(changed)

@@ -27,7 +27,7 @@ _NOTHING = types_pb2.MergedValue()
 class _Row:
     """The client's copy of one writer's row in an exact counter."""
 
-    __slots__ = ("process", "sequence", "total", "unsettled", "writer_id")
+    __slots__ = ("process", "sequence", "total", "uncertain", "writer_id")
 
     def __init__(self, writer_id: bytes) -> None:
         self.writer_id = writer_id
@@ -36,7 +36,7 @@ class _Row:
         # The sum of all confirmed additions.
         self.total = 0
         # True if a failed call may have been counted. The next successful call removes that call's amount.
-        self.unsettled = False
+        self.uncertain = False
 
 
 class Field:
@@ -96,39 +96,39 @@ class Field:
         """Sends this writer's running total, which makes retries idempotent. Calls must not overlap."""
         if self._row is not None and self._given_up and _fits(self._row.total - self._given_up):
             self._row.total -= self._given_up
-            self._row.unsettled = True
+            self._row.uncertain = True
             self._given_up = 0
         is_new = False
         while True:
             row = self._row
             # Start a new row after a fork, or if the total would overflow 64 bits.
-            if row is None or row.process != os.getpid() or not (row.unsettled or _fits(row.total + amount)):
+            if row is None or row.process != os.getpid() or not (row.uncertain or _fits(row.total + amount)):
                 first = yield from self._change_total(kv_pb2.RunningTotal())
                 row = self._row = _Row(first.writer_id)
             # Confirm this row's total first, because a new row can't undo an uncertain addition here.
-            settles = not _fits(row.total + amount)
-            total = row.total if settles else row.total + amount
+            confirm_only = not _fits(row.total + amount)
+            total = row.total if confirm_only else row.total + amount
             row.sequence += 1
-            asked = kv_pb2.RunningTotal(writer_id=row.writer_id, sequence=row.sequence, total=total)
+            request = kv_pb2.RunningTotal(writer_id=row.writer_id, sequence=row.sequence, total=total)
             # Set the flag before the call, in case the caller is canceled while it waits.
-            before, row.unsettled = row.unsettled, True
+            before, row.uncertain = row.uncertain, True
             try:
-                response = yield from self._change_total(asked)
+                response = yield from self._change_total(request)
             except KindredError as error:
                 if error.outcome is Outcome.NOT_APPLIED:
-                    row.unsettled = before
+                    row.uncertain = before
                 if error.reason is not Reason.WRITER_EXPIRED:
                     raise
                 self._row = None
                 # A new row can't undo an uncertain addition, so the caller must see the error.
-                if is_new or row.unsettled:
+                if is_new or row.uncertain:
                     raise
                 is_new = True
             else:
                 row.total = total
-                row.unsettled = False
-                if not settles:
-                    return (yield from self._shown(response))
+                row.uncertain = False
+                if not confirm_only:
+                    return (yield from self._value_from(response))
 
     def _change_total(self, total: kv_pb2.RunningTotal) -> Steps[kv_pb2.UpdateResponse]:
         return (yield from self._change(kv_pb2.Change(path=self._path, running_total=total)))
@@ -137,7 +137,7 @@ class Field:
         return (yield from self._value()).count
 
     def offer(self, extreme: Extreme, number: int) -> Steps[int]:
-        number = whole_number(number)
+        number = int64(number)
         if extreme == "at_least":
             change = kv_pb2.Change(path=self._path, at_least=number)
         else:
@@ -174,9 +174,9 @@ class Field:
 
     def _changed(self, change: kv_pb2.Change) -> Steps[types_pb2.MergedValue]:
         """Applies a change and returns the field's new value."""
-        return (yield from self._shown((yield from self._change(change))))
+        return (yield from self._value_from((yield from self._change(change))))
 
-    def _shown(self, response: kv_pb2.UpdateResponse) -> Steps[types_pb2.MergedValue]:
+    def _value_from(self, response: kv_pb2.UpdateResponse) -> Steps[types_pb2.MergedValue]:
         if response.HasField("value"):
             return self._within(response.value)
         # The value was too large to include in the response.
@@ -196,11 +196,11 @@ class Field:
 class Sum(Generic[F]):
     """The combined amount that one call adds to a counter. All contributors wait for `future`."""
 
-    __slots__ = ("amount", "answer", "sent")
+    __slots__ = ("amount", "future", "sent")
 
-    def __init__(self, amount: int, answer: F) -> None:
+    def __init__(self, amount: int, future: F) -> None:
         self.amount = amount
-        self.answer = answer
+        self.future = future
         self.sent = False
 
     def take(self, amount: int) -> bool:
@@ -225,7 +225,7 @@ class Sum(Generic[F]):
         return self.amount
 
 
-def whole_number(number: int) -> int:
+def int64(number: int) -> int:
     """Returns the number, or raises if it isn't a signed 64-bit integer."""
     number = operator.index(number)
     if not _fits(number):

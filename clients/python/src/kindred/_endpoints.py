@@ -30,9 +30,9 @@ class Endpoints:
         for address in self.addresses:
             if ":" not in address:
                 raise InvalidRequestError(f'an endpoint must have the form "host:port", got {address!r}')
-        self._given = len(self.addresses)
-        self._states = [Reachability.CONNECTING] * self._given
-        self._turns = itertools.count()
+        self._configured = len(self.addresses)
+        self._states = [Reachability.CONNECTING] * self._configured
+        self._cursor = itertools.count()
         self.on_unreachable: Callable[[int], None] = lambda _index: None
         """Called when an endpoint becomes unreachable, so that the client can monitor it for recovery."""
 
@@ -56,7 +56,7 @@ class Endpoints:
             self._states[index] = Reachability.BROKEN
             self.on_unreachable(index)
 
-    def pick(self, homes: Sequence[int] = (), tried: Sequence[int] = ()) -> int:
+    def pick(self, replicas: Sequence[int] = (), tried: Sequence[int] = ()) -> int:
         """Returns the endpoint for the next attempt.
 
         The first choice is the first of `replicas` that is neither broken nor tried. The second is the
@@ -64,21 +64,21 @@ class Endpoints:
         that this operation hasn't just tried. If all configured endpoints are broken, for example because
         their nodes left the cluster, any working discovered endpoint is used.
         """
-        for home in homes:
-            if self._states[home] is not Reachability.BROKEN and home not in tried:
-                return home
-        turn = next(self._turns) % self._given
-        if not tried and self._states[turn] is Reachability.READY:
-            return turn
-        recent = tried[-(self._given - 1) :] if self._given > 1 else ()
-        in_turn: list[int] = [*range(turn, self._given), *range(turn)]
-        best = min(in_turn, key=lambda index: self._reluctance(index, recent))
+        for replica in replicas:
+            if self._states[replica] is not Reachability.BROKEN and replica not in tried:
+                return replica
+        start = next(self._cursor) % self._configured
+        if not tried and self._states[start] is Reachability.READY:
+            return start
+        recent = tried[-(self._configured - 1) :] if self._configured > 1 else ()
+        candidates: list[int] = [*range(start, self._configured), *range(start)]
+        best = min(candidates, key=lambda index: self._rank(index, recent))
         if self._states[best] is Reachability.BROKEN:
-            learned = range(self._given, len(self.addresses))
-            return next((index for index in learned if self.is_ready(index) and index not in tried), best)
+            discovered = range(self._configured, len(self.addresses))
+            return next((index for index in discovered if self.is_ready(index) and index not in tried), best)
         return best
 
-    def _reluctance(self, index: int, recent: Collection[int]) -> tuple[bool, bool, bool]:
+    def _rank(self, index: int, recent: Collection[int]) -> tuple[bool, bool, bool]:
         state = self._states[index]
         return (
             state is Reachability.BROKEN,

@@ -71,14 +71,14 @@ def take(
         try:
             result = yield from acquisition.attempt()
         except KindredError as error:
-            if not _worth_waiting(error, first_try=tries == 1):
+            if not _is_transient(error, first_try=tries == 1):
                 raise
             failure = acquisition.unresolved or error
         else:
             if isinstance(result, Holding):
                 return result
             failure = _held_by_other(name, result, tries)
-        delay = operations.chance() * min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(tries, 10))
+        delay = operations.jitter() * min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(tries, 10))
         if wait_until is not None:
             left = wait_until - operations.clock()
             if left <= 0:
@@ -124,7 +124,7 @@ class _Acquisition:
         return taken
 
 
-def _worth_waiting(error: KindredError, *, first_try: bool) -> bool:
+def _is_transient(error: KindredError, *, first_try: bool) -> bool:
     """Returns True if a node restart, a leader change or an overload can cause this failure."""
     if isinstance(error, ClientClosedError):
         return False
@@ -198,11 +198,11 @@ def _held_by_other(name: str, taken: CompareResult, tries: int) -> KindredError:
         safe_to_retry=True,
         context=taken.context.token,
     )
-    told = _wire.error_detail(detail)
+    parsed = _wire.error_detail(detail)
     return KindredError(
         f'the lock "{name}" is held{by}',
         code=grpc.StatusCode.FAILED_PRECONDITION,
-        outcome=told.outcome,
-        detail=told,
+        outcome=parsed.outcome,
+        detail=parsed,
         attempts=tries,
     )

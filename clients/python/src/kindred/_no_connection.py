@@ -12,7 +12,7 @@ _NEVER_SENT = re.compile("failed to connect to all addresses|empty address list|
 _CERTIFICATE = "the certificate of the node"
 
 # Configuration errors that an operator must fix.
-_MISTAKES = (
+_MISCONFIGURATIONS = (
     (
         "WRONG_VERSION_NUMBER|HTTP_REQUEST|PACKET_LENGTH_TOO_LONG",
         "the port speaks plain text, and not TLS: omit the tls option, or enable TLS on the node",
@@ -36,11 +36,11 @@ _MISTAKES = (
         f"{_CERTIFICATE} was made for another use, such as client authentication",
     ),
 )
-_OTHERS = (
+_OTHER_CAUSES = (
     ("Connection refused", "connection refused"),
     ("DNS resolution failed", "the host name cannot be resolved"),
 )
-_OF_TIME = re.compile("expired|not yet valid")
+_TIME_RELATED = re.compile("expired|not yet valid")
 # The boilerplate that gRPC puts before the actual cause.
 _PREAMBLE = re.compile(r"^failed to connect to all addresses; last error: (\w+: )?(ipv[46]:\S+: )?")
 
@@ -50,7 +50,7 @@ class NoConnection:
     """The reason why an endpoint is unreachable."""
 
     text: str
-    mistake: bool = False
+    misconfigured: bool = False
     """True if the failure persists until an operator fixes a certificate, a clock or the client's settings.
     """
 
@@ -62,12 +62,12 @@ def no_connection(details: str) -> NoConnection | None:
     """Parses the details of an UNAVAILABLE error. Returns None if the client did have a connection."""
     if _NEVER_SENT.search(details) is None:
         return None
-    for words, text in _MISTAKES:
+    for words, text in _MISCONFIGURATIONS:
         if re.search(words, details):
             clock = f"{datetime.now(timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
-            more = f" (the local clock reads {clock})" if _OF_TIME.search(words) else ""
-            return NoConnection(text + more, mistake=True)
-    for words, text in _OTHERS:
+            more = f" (the local clock reads {clock})" if _TIME_RELATED.search(words) else ""
+            return NoConnection(text + more, misconfigured=True)
+    for words, text in _OTHER_CAUSES:
         if words in details:
             return NoConnection(text)
     return NoConnection(_PREAMBLE.sub("", details))

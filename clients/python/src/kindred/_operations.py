@@ -47,18 +47,18 @@ class Operations:
         endpoints: Endpoints,
         placements: Placements | None,
         clock: Callable[[], float],
-        chance: Callable[[], float],
+        jitter: Callable[[], float],
     ) -> None:
         self.settings = settings
         self.requests = Requests(settings)
         self.endpoints = endpoints
         self.placements = placements
         self.clock = clock
-        self.chance = chance
+        self.jitter = jitter
 
     def with_settings(self, settings: Settings) -> Operations:
         """Returns a copy that has different settings and shares the endpoint state."""
-        return Operations(settings, self.endpoints, self.placements, self.clock, self.chance)
+        return Operations(settings, self.endpoints, self.placements, self.clock, self.jitter)
 
     def get(self, bucket: str, key: str | bytes, read: ReadOptions | None = None) -> Steps[GetResult]:
         name = _wire.key_bytes(key)
@@ -212,13 +212,13 @@ class Operations:
         )
         return _wire.write_outcome(response)
 
-    def homes(self, bucket: str, key: str | bytes) -> Steps[list[str]]:
+    def replicas(self, bucket: str, key: str | bytes) -> Steps[list[str]]:
         """Returns the IDs of a key's replicas, or [] if routing is off or the placement is unknown."""
         if self.placements is None:
             return []
-        if self.placements.ask(bucket, self.clock()):
-            yield from self.learn_placement(bucket)
-        return self.placements.home_ids(bucket, _wire.key_bytes(key))
+        if self.placements.should_fetch(bucket, self.clock()):
+            yield from self.fetch_placement(bucket)
+        return self.placements.replica_ids(bucket, _wire.key_bytes(key))
 
     def _unary(
         self,
@@ -232,15 +232,15 @@ class Operations:
         settings = self.settings
         now = self.clock()
         deadline = now + settings.timeout
-        homes: Sequence[int] = ()
+        replicas: Sequence[int] = ()
         if self.placements is not None:
-            if self.placements.ask(bucket, now):
-                yield from self.learn_placement(bucket, min(_PLACEMENT_TIMEOUT_S, settings.timeout / 2))
+            if self.placements.should_fetch(bucket, now):
+                yield from self.fetch_placement(bucket, min(_PLACEMENT_TIMEOUT_S, settings.timeout / 2))
                 now = self.clock()
-            homes = self.placements.homes(bucket, key)
+            replicas = self.placements.replicas(bucket, key)
         tried: list[int] = []
         while True:
-            endpoint = self.endpoints.pick(homes, tried)
+            endpoint = self.endpoints.pick(replicas, tried)
             reply = yield Call(method, request, endpoint, deadline - now)
             if not isinstance(reply, Failure):
                 return reply
@@ -251,7 +251,7 @@ class Operations:
                 attempts = Attempts(
                     settings.attempts, deadline, write=bool(request_id), request_id=request_id
                 )
-            delay = attempts.failed(reply, self.endpoints.addresses[endpoint], self.clock(), self.chance())
+            delay = attempts.failed(reply, self.endpoints.addresses[endpoint], self.clock(), self.jitter())
             if delay is None:
                 raise attempts.error()
             tried.append(endpoint)
@@ -261,9 +261,9 @@ class Operations:
             yield Sleep(delay)
             now = self.clock()
 
-    def learn_placement(self, bucket: str, timeout: float = _PLACEMENT_TIMEOUT_S) -> Steps[None]:
+    def fetch_placement(self, bucket: str, timeout: float = _PLACEMENT_TIMEOUT_S) -> Steps[None]:
         """Fetches the placement of a bucket. Keeps the cached placement if the request fails."""
         request = topology_pb2.GetPlacementRequest(bucket=_wire.bucket_name(bucket))
         reply = yield Call("GetPlacement", request, self.endpoints.pick(), timeout)
         if self.placements is not None and not isinstance(reply, Failure):
-            self.placements.learn(bucket, reply)
+            self.placements.store(bucket, reply)

@@ -60,7 +60,7 @@ class Pipelined(Generic[S]):
         self.tried: list[int] = []
 
 
-class Settled(Generic[S]):
+class Completion(Generic[S]):
     """A completed operation, with either an `error` or a `result`."""
 
     __slots__ = ("error", "result", "sink")
@@ -71,7 +71,7 @@ class Settled(Generic[S]):
         self.error = error
 
 
-class Lane(Generic[S]):
+class Stream(Generic[S]):
     """A stream to one endpoint. It may not have been opened yet."""
 
     __slots__ = ("cancel", "endpoint", "in_flight", "is_outdated", "open", "waiting")
@@ -109,8 +109,8 @@ class PipelineCore(Generic[S]):
     def __init__(self, operations: Operations) -> None:
         self._operations = operations
         self._endpoints = operations.endpoints
-        self._lanes: dict[int, Lane[S]] = {}
-        self._leaving: set[Lane[S]] = set()
+        self._streams: dict[int, Stream[S]] = {}
+        self._retiring: set[Stream[S]] = set()
         """Streams with an outdated token. Each one ends when its in-flight operations complete."""
         self._ids = itertools.count(1)
         self._later: list[tuple[float, int, Pipelined[S]]] = []
@@ -123,7 +123,7 @@ class PipelineCore(Generic[S]):
         request: kv_pb2.GetRequest | kv_pb2.PutRequest | kv_pb2.DeleteRequest | kv_pb2.TouchRequest,
         result_of: Callable[[kv_pb2.OperationResult], Any],
         sink: S,
-    ) -> tuple[Lane[S], bool]:
+    ) -> tuple[Stream[S], bool]:
         """Queues an operation. Returns its stream, and True if the caller must open that stream."""
         settings = self._operations.settings
         write = not isinstance(request, kv_pb2.GetRequest)
@@ -140,9 +140,9 @@ class PipelineCore(Generic[S]):
         self.outstanding += 1
         return self._assign(pipelined)
 
-    def next_group(self, lane: Lane[S]) -> kv_pb2.PipelineRequest | None:
+    def next_group(self, stream: Stream[S]) -> kv_pb2.PipelineRequest | None:
         """Returns a message with as many queued operations as fit, or None if the queue is empty."""
-        waiting = lane.waiting
+        waiting = stream.waiting
         if not waiting:
             return None
         now = self._operations.clock()
@@ -159,82 +159,82 @@ class PipelineCore(Generic[S]):
             micros = max(1, int((pipelined.attempts.deadline - now) * 1_000_000))
             message.timeout.seconds, micros = divmod(micros, 1_000_000)
             message.timeout.nanos = micros * 1_000
-            lane.in_flight[message.id] = pipelined
+            stream.in_flight[message.id] = pipelined
             group.append(message)
         return kv_pb2.PipelineRequest(operations=group)
 
-    def answered(self, lane: Lane[S], response: kv_pb2.PipelineResponse) -> list[Settled[S]]:
+    def on_response(self, stream: Stream[S], response: kv_pb2.PipelineResponse) -> list[Completion[S]]:
         """Handles a response message and returns the operations that it completes."""
         placements = self._operations.placements
-        settled: list[Settled[S]] = []
+        completed: list[Completion[S]] = []
         for result in response.results:
             # An unknown ID belongs to an operation that has already timed out.
-            pipelined = lane.in_flight.pop(result.id, None)
+            pipelined = stream.in_flight.pop(result.id, None)
             if pipelined is None:
                 continue
             if result.HasField("status"):
                 failure = from_item_status(result.status)
-                if failure.code is grpc.StatusCode.UNAUTHENTICATED and _is_outdated(lane):
-                    self._leave(lane)
+                if failure.code is grpc.StatusCode.UNAUTHENTICATED and _is_outdated(stream):
+                    self._retire(stream)
                     failure = Failure(grpc.StatusCode.UNAVAILABLE, "the token was replaced", sent=False)
-                self._failed(pipelined, lane.endpoint, failure, settled)
+                self._failed(pipelined, stream.endpoint, failure, completed)
             else:
                 try:
                     value = pipelined.result_of(result)
                 except KindredError as error:
-                    settled.append(Settled(pipelined.sink, error=error))
+                    completed.append(Completion(pipelined.sink, error=error))
                     continue
                 if placements is not None and value.report is not None:
                     placements.saw(pipelined.bucket, value.report.topology_epoch)
-                settled.append(Settled(pipelined.sink, result=value))
-        self.outstanding -= len(settled)
-        return settled
+                completed.append(Completion(pipelined.sink, result=value))
+        self.outstanding -= len(completed)
+        return completed
 
-    def ended(self, lane: Lane[S], failure: Failure | None) -> list[Settled[S]]:
+    def ended(self, stream: Stream[S], failure: Failure | None) -> list[Completion[S]]:
         """Handles the end of a stream and retries its operations. `failure` is None for a clean end."""
-        lane.open = False
-        self._leaving.discard(lane)
-        if self._lanes.get(lane.endpoint) is lane:
-            del self._lanes[lane.endpoint]
+        stream.open = False
+        self._retiring.discard(stream)
+        if self._streams.get(stream.endpoint) is stream:
+            del self._streams[stream.endpoint]
         if failure is None:
             failure = Failure(grpc.StatusCode.UNAVAILABLE, "the stream ended without a response")
         elif failure.broken:
-            self._endpoints.broke(lane.endpoint)
-        settled: list[Settled[S]] = []
+            self._endpoints.broke(stream.endpoint)
+        completed: list[Completion[S]] = []
         unsent = replace(failure, sent=False)
-        for pipelined in lane.in_flight.values():
-            self._failed(pipelined, lane.endpoint, failure, settled)
-        for pipelined in lane.waiting:
-            self._failed(pipelined, lane.endpoint, unsent, settled)
-        lane.in_flight.clear()
-        lane.waiting.clear()
-        self.outstanding -= len(settled)
-        return settled
+        for pipelined in stream.in_flight.values():
+            self._failed(pipelined, stream.endpoint, failure, completed)
+        for pipelined in stream.waiting:
+            self._failed(pipelined, stream.endpoint, unsent, completed)
+        stream.in_flight.clear()
+        stream.waiting.clear()
+        self.outstanding -= len(completed)
+        return completed
 
-    def tick(self) -> tuple[list[Settled[S]], list[tuple[Lane[S], bool]]]:
+    def tick(self) -> tuple[list[Completion[S]], list[tuple[Stream[S], bool]]]:
         """Fails overdue operations and assigns the retries that are due to streams, as `submit` does."""
         now = self._operations.clock()
-        settled: list[Settled[S]] = []
-        for lane in [*self._lanes.values(), *self._leaving]:
-            for number, pipelined in list(lane.in_flight.items()):
+        completed: list[Completion[S]] = []
+        for stream in [*self._streams.values(), *self._retiring]:
+            for number, pipelined in list(stream.in_flight.items()):
                 if pipelined.attempts.deadline + _OVERDUE_S < now:
-                    del lane.in_flight[number]
-                    self._failed(pipelined, lane.endpoint, _overdue(sent=True), settled)
-            if lane.waiting and lane.waiting[0].attempts.deadline < now:
-                late = [each for each in lane.waiting if each.attempts.deadline < now]
-                lane.waiting = deque(each for each in lane.waiting if each.attempts.deadline >= now)
+                    del stream.in_flight[number]
+                    self._failed(pipelined, stream.endpoint, _overdue(sent=True), completed)
+            if stream.waiting and stream.waiting[0].attempts.deadline < now:
+                late = [each for each in stream.waiting if each.attempts.deadline < now]
+                stream.waiting = deque(each for each in stream.waiting if each.attempts.deadline >= now)
                 for pipelined in late:
-                    self._failed(pipelined, lane.endpoint, _overdue(sent=False), settled)
-        self.outstanding -= len(settled)
-        assigned: list[tuple[Lane[S], bool]] = []
+                    self._failed(pipelined, stream.endpoint, _overdue(sent=False), completed)
+        self.outstanding -= len(completed)
+        assigned: list[tuple[Stream[S], bool]] = []
         while self._later and self._later[0][0] <= now:
             assigned.append(self._assign(heapq.heappop(self._later)[2]))
-        return settled, assigned
+        return completed, assigned
 
     def cancel(self) -> None:
         """Cancels all streams, including any that an unresponsive server keeps open."""
-        for lane in [*self._lanes.values(), *self._leaving]:
-            lane.cancel()
+        for stream in [*self._streams.values(), *self._retiring]:
+            stream.cancel()
 
     @property
     def delayed(self) -> bool:
@@ -250,34 +250,34 @@ class PipelineCore(Generic[S]):
     def placement_wanted(self, bucket: str) -> bool:
         """Returns True if the caller should fetch the bucket's placement in the background."""
         placements = self._operations.placements
-        return placements is not None and placements.ask(bucket, self._operations.clock())
+        return placements is not None and placements.should_fetch(bucket, self._operations.clock())
 
-    def _assign(self, pipelined: Pipelined[S]) -> tuple[Lane[S], bool]:
+    def _assign(self, pipelined: Pipelined[S]) -> tuple[Stream[S], bool]:
         placements = self._operations.placements
-        homes = placements.homes(pipelined.bucket, pipelined.key) if placements else ()
-        endpoint = self._endpoints.pick(homes, pipelined.tried)
-        lane = self._lanes.get(endpoint)
-        new = lane is None
-        if lane is None:
-            lane = self._lanes[endpoint] = Lane(endpoint)
-        lane.waiting.append(pipelined)
-        return lane, new
+        replicas = placements.replicas(pipelined.bucket, pipelined.key) if placements else ()
+        endpoint = self._endpoints.pick(replicas, pipelined.tried)
+        stream = self._streams.get(endpoint)
+        new = stream is None
+        if stream is None:
+            stream = self._streams[endpoint] = Stream(endpoint)
+        stream.waiting.append(pipelined)
+        return stream, new
 
-    def _leave(self, lane: Lane[S]) -> None:
+    def _retire(self, stream: Stream[S]) -> None:
         """Stops assigning operations to a stream."""
-        lane.open = False
-        if self._lanes.get(lane.endpoint) is lane:
-            del self._lanes[lane.endpoint]
-            self._leaving.add(lane)
+        stream.open = False
+        if self._streams.get(stream.endpoint) is stream:
+            del self._streams[stream.endpoint]
+            self._retiring.add(stream)
 
     def _failed(
-        self, pipelined: Pipelined[S], endpoint: int, failure: Failure, settled: list[Settled[S]]
+        self, pipelined: Pipelined[S], endpoint: int, failure: Failure, completed: list[Completion[S]]
     ) -> None:
         now = self._operations.clock()
         address = self._endpoints.addresses[endpoint]
-        delay = pipelined.attempts.failed(failure, address, now, self._operations.chance())
+        delay = pipelined.attempts.failed(failure, address, now, self._operations.jitter())
         if delay is None:
-            settled.append(Settled(pipelined.sink, error=pipelined.attempts.error()))
+            completed.append(Completion(pipelined.sink, error=pipelined.attempts.error()))
         else:
             if pipelined.attempts.outcome is Outcome.UNKNOWN:
                 message = pipelined.message
@@ -286,9 +286,9 @@ class PipelineCore(Generic[S]):
             heapq.heappush(self._later, (now + delay, next(self._ids), pipelined))
 
 
-def _is_outdated(lane: Lane[S]) -> bool:
+def _is_outdated(stream: Stream[S]) -> bool:
     try:
-        return lane.is_outdated()
+        return stream.is_outdated()
     except Exception:
         # The token function raised. The next stream calls it again and reports the error if it persists.
         return True

@@ -26,27 +26,27 @@ def token_of(bucket: str, key: bytes) -> int:
 class Placement:
     """The replicas of every partition of one bucket, for one version of the cluster map."""
 
-    __slots__ = ("_addresses", "_homes", "_replication", "_shift", "epoch", "node_ids")
+    __slots__ = ("_addresses", "_replicas", "_replication", "_shift", "epoch", "node_ids")
 
     def __init__(self, response: topology_pb2.GetPlacementResponse, index_of: Callable[[str], int]) -> None:
         self.epoch = response.topology_epoch
         self.node_ids = [node.id for node in response.nodes]
         self._addresses = [index_of(node.address) for node in response.nodes]
-        self._homes = list(response.homes)
+        self._replicas = list(response.homes)
         self._replication = response.replication
         self._shift = _TOKEN_BITS - response.partition_bits
 
-    def homes(self, token: int) -> list[int]:
+    def replicas(self, token: int) -> list[int]:
         """Returns the endpoints of the key's replicas, in preference order."""
         return [self._addresses[node] for node in self._nodes(token)]
 
-    def home_ids(self, token: int) -> list[str]:
+    def replica_ids(self, token: int) -> list[str]:
         """Returns the node IDs of the key's replicas, in preference order."""
         return [self.node_ids[node] for node in self._nodes(token)]
 
     def _nodes(self, token: int) -> list[int]:
         start = (token >> self._shift) * self._replication
-        return self._homes[start : start + self._replication]
+        return self._replicas[start : start + self._replication]
 
 
 class Placements:
@@ -55,29 +55,29 @@ class Placements:
     def __init__(self, index_of: Callable[[str], int]) -> None:
         self._index_of = index_of
         self._placements: dict[str, Placement] = {}
-        self._asked_at: dict[str, float] = {}
+        self._fetched_at: dict[str, float] = {}
         self._stale: set[str] = set()
 
-    def homes(self, bucket: str, key: bytes) -> Sequence[int]:
+    def replicas(self, bucket: str, key: bytes) -> Sequence[int]:
         placement = self._placements.get(bucket_name(bucket))
-        return placement.homes(token_of(bucket, key)) if placement else ()
+        return placement.replicas(token_of(bucket, key)) if placement else ()
 
-    def home_ids(self, bucket: str, key: bytes) -> list[str]:
+    def replica_ids(self, bucket: str, key: bytes) -> list[str]:
         placement = self._placements.get(bucket_name(bucket))
-        return placement.home_ids(token_of(bucket, key)) if placement else []
+        return placement.replica_ids(token_of(bucket, key)) if placement else []
 
-    def ask(self, bucket: str, now: float) -> bool:
+    def should_fetch(self, bucket: str, now: float) -> bool:
         """Returns True if the caller should fetch the placement, and holds off other callers if so."""
         bucket = bucket_name(bucket)
         if bucket in self._placements and bucket not in self._stale:
             return False
-        asked_at = self._asked_at.get(bucket)
-        if asked_at is not None and now - asked_at < _REFRESH_S:
+        fetched_at = self._fetched_at.get(bucket)
+        if fetched_at is not None and now - fetched_at < _REFRESH_S:
             return False
-        self._asked_at[bucket] = now
+        self._fetched_at[bucket] = now
         return True
 
-    def learn(self, bucket: str, response: topology_pb2.GetPlacementResponse) -> None:
+    def store(self, bucket: str, response: topology_pb2.GetPlacementResponse) -> None:
         # If the hash function is unknown, the client continues without direct routing.
         if response.hash == HASH:
             self._placements[bucket_name(bucket)] = Placement(response, self._index_of)

@@ -39,7 +39,7 @@ class SessionOperations:
 
     def get(self, bucket: str, key: str | bytes, read: ReadOptions | None = None) -> Steps[GetResult]:
         name = session_key(bucket, key)
-        read = self._at_least_seen(name, read or self._operations.settings.read)
+        read = self._with_min_context(name, read or self._operations.settings.read)
         result = yield from self._operations.get(bucket, key, read)
         self._remember(name, result.context)
         return result
@@ -89,7 +89,7 @@ class SessionOperations:
         write: WriteOptions | None = None,
     ) -> Steps[UpdateResult]:
         name = session_key(bucket, key)
-        read = self._at_least_seen(name, read or ReadOptions(consistency=Consistency.QUORUM))
+        read = self._with_min_context(name, read or ReadOptions(consistency=Consistency.QUORUM))
         try:
             result = yield from update(
                 self._operations,
@@ -110,7 +110,7 @@ class SessionOperations:
         self._remember(name, result.context)
         return result
 
-    def _at_least_seen(self, name: SessionKey, read: ReadOptions | None) -> ReadOptions | None:
+    def _with_min_context(self, name: SessionKey, read: ReadOptions | None) -> ReadOptions | None:
         seen = self._recall(name)
         return read if seen is None else replace(read or ReadOptions(), min_context=seen)
 

@@ -86,7 +86,7 @@ class ResumedStream(ABC, Generic[R]):
         if self._attempts is None:
             self._attempts = Attempts(sys.maxsize, now + operations.settings.timeout, write=False)
         address = operations.endpoints.addresses[self._endpoint]
-        delay = self._attempts.failed(failure, address, now, operations.chance())
+        delay = self._attempts.failed(failure, address, now, operations.jitter())
         if delay is None:
             raise self._attempts.error()
         self._tried.append(self._endpoint)

@@ -52,7 +52,7 @@ _LOST_RACE = frozenset(
 )
 
 # A fast attempt can finish before the clock advances.
-_ROUND_MIN_S = 0.001
+_ATTEMPT_MIN_S = 0.001
 
 
 def update(
@@ -76,8 +76,8 @@ def update(
     if read.on_conflict is OnConflict.PICK_LATEST or read.omit_data:
         # The context also covers what such a read omits, so the write would replace unseen data.
         raise InvalidRequestError("update must read all versions and data: omit PICK_LATEST and omit_data")
-    for _ in _rounds(settings.update_attempts):
-        races.begin_round()
+    for _ in _attempt_numbers(settings.update_attempts):
+        races.start_attempt()
         seen = yield from operations.get(bucket, key, read)
         current = _resolved(seen, resolver)
         wanted = yield Apply(change, current)
@@ -105,7 +105,9 @@ def update(
             break
         if resolver is None:
             return UpdateResult(value, stored.context, stored.versions_held)
-        return (yield from _settle(operations, bucket, key, resolver, read, write, value, stored, races))
+        return (
+            yield from _merge_siblings(operations, bucket, key, resolver, read, write, value, stored, races)
+        )
     raise ConflictError(
         f"other clients wrote first {races.lost} times",
         versions=tuple(versions_of(seen)),
@@ -113,7 +115,7 @@ def update(
     ) from lost
 
 
-def _settle(
+def _merge_siblings(
     operations: Operations,
     bucket: str,
     key: str | bytes,
@@ -135,11 +137,11 @@ def _settle(
     seen: GetResult | None = None
     context = stored.context
     failed: Exception | None = None
-    for _ in _rounds(operations.settings.update_attempts):
+    for _ in _attempt_numbers(operations.settings.update_attempts):
         # The pause lets one of the concurrent updates merge the siblings for all of them.
         if result.versions_held <= 1 or not (yield from races.pause()):
             return result
-        races.begin_round()
+        races.start_attempt()
         try:
             seen = yield from operations.get(bucket, key, replace(read, min_context=context))
             context = seen.context
@@ -177,12 +179,12 @@ class _Races:
     def __init__(self, operations: Operations) -> None:
         self.lost = 0
         self._operations = operations
-        self._round_began = operations.clock()
-        self._deadline = self._round_began + operations.settings.timeout
+        self._attempt_started = operations.clock()
+        self._deadline = self._attempt_started + operations.settings.timeout
 
-    def begin_round(self) -> None:
+    def start_attempt(self) -> None:
         """Records the start of a read-modify-write attempt."""
-        self._round_began = self._operations.clock()
+        self._attempt_started = self._operations.clock()
 
     def pause(self) -> Steps[bool]:
         """Waits for a random, exponentially growing delay. Returns False if there is no time left.
@@ -191,17 +193,17 @@ class _Races:
         of the last attempt.
         """
         now = self._operations.clock()
-        round_took = max(now - self._round_began, _ROUND_MIN_S)
-        longest = min(DELAY_MAX_S, round_took * 2 ** min(self.lost, 10))
+        attempt_took = max(now - self._attempt_started, _ATTEMPT_MIN_S)
+        longest = min(DELAY_MAX_S, attempt_took * 2 ** min(self.lost, 10))
         self.lost += 1
-        delay = self._operations.chance() * longest
+        delay = self._operations.jitter() * longest
         if now + delay >= self._deadline:
             return False
         yield Sleep(delay)
         return True
 
 
-def _rounds(limit: int | None) -> Iterable[int]:
+def _attempt_numbers(limit: int | None) -> Iterable[int]:
     return itertools.count() if limit is None else range(limit)
 
 

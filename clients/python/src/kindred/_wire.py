@@ -83,7 +83,7 @@ def place_of(key: types_pb2.Key) -> str:
     return f"{key.bucket}/{key.group.decode()}" if key.group else key.bucket
 
 
-def own_name(key: types_pb2.Key) -> bytes:
+def key_name(key: types_pb2.Key) -> bytes:
     """Returns the key as callers specify it, without its bucket or group."""
     return key.group_key if key.HasField("group_key") else key.key
 

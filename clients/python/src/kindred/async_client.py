@@ -203,7 +203,7 @@ class AsyncClient(BaseClient):
 
     async def homes(self, bucket: str, key: str | bytes) -> list[str]:
         """Returns the node IDs of a key's replicas, or an empty list if direct routing is off."""
-        return await self._connections.run(self._operations.homes(bucket, key))
+        return await self._connections.run(self._operations.replicas(bucket, key))
 
     # ---- Linearizable buckets -------------------------------------------------------------
 
@@ -347,11 +347,11 @@ class AsyncSession:
     def __init__(self, client: AsyncClient, keys_max: int) -> None:
         self._connections = client._connections
         self._operations = SessionOperations(client._operations, keys_max)
-        self._turns = _Turns()
+        self._locks = _KeyLocks()
 
     async def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> GetResult:
         """Reads a key. The result is never older than what this session has already seen."""
-        async with self._turns.take(session_key(bucket, key)):
+        async with self._locks.take(session_key(bucket, key)):
             return await self._connections.run(self._operations.get(bucket, key, read))
 
     async def put(
@@ -366,7 +366,7 @@ class AsyncSession:
         write: WriteOptions | None = None,
     ) -> PutResult:
         """Stores a value that replaces the versions this session has seen, or writes blindly if none."""
-        async with self._turns.take(session_key(bucket, key)):
+        async with self._locks.take(session_key(bucket, key)):
             steps = self._operations.put(
                 bucket, key, value, ttl=ttl, expire_time=expire_time, keep_expiry=keep_expiry, write=write
             )
@@ -374,7 +374,7 @@ class AsyncSession:
 
     async def delete(self, bucket: str, key: str | bytes, *, write: WriteOptions | None = None) -> PutResult:
         """Deletes the versions of a key that this session has seen, or deletes blindly if there are none."""
-        async with self._turns.take(session_key(bucket, key)):
+        async with self._locks.take(session_key(bucket, key)):
             return await self._connections.run(self._operations.delete(bucket, key, write=write))
 
     async def update(
@@ -391,7 +391,7 @@ class AsyncSession:
         write: WriteOptions | None = None,
     ) -> UpdateResult:
         """Like `AsyncClient.update`, but never starts from a state older than this session has seen."""
-        async with self._turns.take(session_key(bucket, key)):
+        async with self._locks.take(session_key(bucket, key)):
             steps = self._operations.update(
                 bucket,
                 key,
@@ -406,7 +406,7 @@ class AsyncSession:
             return await self._connections.run(steps)
 
 
-class _Turns:
+class _KeyLocks:
     """A lock for each key that is in use."""
 
     def __init__(self) -> None:

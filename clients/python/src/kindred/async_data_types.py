@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable
 
 from kindred._asyncio import Connections
-from kindred._data_types import Extreme, Field, Sum, whole_number
+from kindred._data_types import Extreme, Field, Sum, int64
 from kindred.errors import KindredError, Outcome
 from kindred.values import Value, ValueLike
 
@@ -31,18 +31,18 @@ class AsyncCounter(_AsyncDataType):
 
     async def add(self, amount: int = 1) -> int:
         """Adds to the counter and returns the new value."""
-        amount = whole_number(amount)
+        amount = int64(amount)
         total = self._last
         if total is None or not total.take(amount):
             total = self._last = self._begin(amount, total)
         # Unlike awaiting the task directly, asyncio.wait doesn't cancel it when the caller is canceled.
         try:
-            await asyncio.wait([total.answer])
+            await asyncio.wait([total.future])
         except asyncio.CancelledError:
             if self._field.exact and not total.take_back(amount):
-                self._give_up(total.answer, amount)
+                self._give_up(total.future, amount)
             raise
-        return total.answer.result()
+        return total.future.result()
 
     async def subtract(self, amount: int = 1) -> int:
         """Subtracts from the counter and returns the new value."""
@@ -52,28 +52,28 @@ class AsyncCounter(_AsyncDataType):
         """Reads the counter. Returns 0 if it has never been changed."""
         return await self._connections.run(self._field.count())
 
-    def _give_up(self, answer: asyncio.Task[int], amount: int) -> None:
+    def _give_up(self, future: asyncio.Task[int], amount: int) -> None:
         def ended(_: object) -> None:
-            if answer.cancelled():
+            if future.cancelled():
                 return
-            error = answer.exception()
+            error = future.exception()
             # The outcome NONE means that the addition counts, but the new value couldn't be read.
             if error is None or (isinstance(error, KindredError) and error.outcome is Outcome.NONE):
                 self._field.give_up(amount)
 
-        if answer.done():
-            ended(answer)
+        if future.done():
+            ended(future)
         else:
-            answer.add_done_callback(ended)
+            future.add_done_callback(ended)
 
     def _begin(self, amount: int, before: Sum[asyncio.Task[int]] | None) -> Sum[asyncio.Task[int]]:
         async def send() -> int:
-            if before is not None and not before.answer.done():
-                await asyncio.wait([before.answer])
+            if before is not None and not before.future.done():
+                await asyncio.wait([before.future])
             return await self._connections.run(self._field.add(total.send()))
 
         total = Sum(amount, asyncio.get_running_loop().create_task(send()))
-        total.answer.add_done_callback(_seen)
+        total.future.add_done_callback(_seen)
         return total
 
 

@@ -28,7 +28,7 @@ class AsyncLock:
         """An event that is set when the lock is lost or released. Stop the protected work when it is set."""
         self._connections = connections
         self._holding = holding
-        self._keeper = asyncio.create_task(self._keep())
+        self._renewer = asyncio.create_task(self._renew())
 
     @property
     def held(self) -> bool:
@@ -38,7 +38,7 @@ class AsyncLock:
     async def release(self) -> None:
         """Releases the lock, and is safe to call if it was lost. If the call fails, the lock expires."""
         self._holding.released = True
-        self._keeper.cancel()
+        self._renewer.cancel()
         self.lost.set()
         await self._connections.run(_lock.release(self._holding))
 
@@ -50,7 +50,7 @@ class AsyncLock:
     ) -> None:
         await self.release()
 
-    async def _keep(self) -> None:
+    async def _renew(self) -> None:
         try:
             await self._connections.run(_lock.keep(self._holding))
         finally:

@@ -16,7 +16,7 @@ from kindred import _pipeline
 from kindred._asyncio import Connections
 from kindred._failure import Failure, from_rpc_error, no_token
 from kindred._operations import Operations
-from kindred._pipeline import IN_FLIGHT, Lane, PipelineCore, Settled
+from kindred._pipeline import IN_FLIGHT, Completion, PipelineCore, Stream
 from kindred._settings import Metadata
 from kindred.errors import ClientClosedError, InvalidRequestError
 from kindred.options import Blind, ReadOptions, WriteOptions
@@ -139,23 +139,23 @@ class AsyncPipeline:
         try:
             if self._closed:
                 raise ClientClosedError("pipeline")
-            lane, new = self._core.submit(message, request, result_of, future)
+            stream, new = self._core.submit(message, request, result_of, future)
         except BaseException:
             self._room.release()
             raise
         self._idle.clear()
-        self._wake(lane, new)
+        self._wake(stream, new)
         if self._timer is None:
-            self._keep_time()
+            self._schedule_tick()
         if self._core.placement_wanted(request.key.bucket):
-            self._start(self._learn_placement(request.key.bucket))
+            self._start(self._fetch_placement(request.key.bucket))
         return future
 
-    def _wake(self, lane: Lane[asyncio.Future[Any]], new: bool) -> None:
+    def _wake(self, stream: Stream[asyncio.Future[Any]], new: bool) -> None:
         if new:
-            self._work[lane.endpoint] = asyncio.Event()
-            self._start(self._serve(lane, self._work[lane.endpoint]))
-        self._work[lane.endpoint].set()
+            self._work[stream.endpoint] = asyncio.Event()
+            self._start(self._serve(stream, self._work[stream.endpoint]))
+        self._work[stream.endpoint].set()
 
     def _start(self, coroutine: Any) -> asyncio.Task[None]:
         task: asyncio.Task[None] = asyncio.get_running_loop().create_task(coroutine)
@@ -163,44 +163,46 @@ class AsyncPipeline:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def _serve(self, lane: Lane[asyncio.Future[Any]], work: asyncio.Event) -> None:
+    async def _serve(self, stream: Stream[asyncio.Future[Any]], work: asyncio.Event) -> None:
         """Runs a stream until it ends."""
         try:
             metadata = self._connections.metadata
         except Exception as error:
-            self._resolve(self._core.ended(lane, no_token(error)))
+            self._resolve(self._core.ended(stream, no_token(error)))
         else:
-            await self._read(lane, work, metadata)
+            await self._read(stream, work, metadata)
 
-    async def _read(self, lane: Lane[asyncio.Future[Any]], work: asyncio.Event, metadata: Metadata) -> None:
+    async def _read(
+        self, stream: Stream[asyncio.Future[Any]], work: asyncio.Event, metadata: Metadata
+    ) -> None:
         """Opens a stream and reads its responses while another task writes to it."""
         writing: asyncio.Task[None] | None = None
         failure: Failure | None = None
-        lane.is_outdated = lambda: self._connections.metadata != metadata
+        stream.is_outdated = lambda: self._connections.metadata != metadata
         try:
-            call = self._connections.methods(lane.endpoint)["Pipeline"](metadata=metadata)
-            lane.cancel = call.cancel
+            call = self._connections.methods(stream.endpoint)["Pipeline"](metadata=metadata)
+            stream.cancel = call.cancel
             if self._ended:
                 call.cancel()
-            writing = self._start(self._write(lane, call, work))
+            writing = self._start(self._write(stream, call, work))
             while (response := await call.read()) is not aio.EOF:
-                self._resolve(self._core.answered(lane, response))
-                if not lane.open:
+                self._resolve(self._core.on_response(stream, response))
+                if not stream.open:
                     work.set()
         except grpc.RpcError as error:
             failure = from_rpc_error(error)
         except (ClientClosedError, aio.UsageError, asyncio.CancelledError) as error:
             failure = Failure(grpc.StatusCode.CANCELLED, "the client is closed", cause=error)
-        self._resolve(self._core.ended(lane, failure))
+        self._resolve(self._core.ended(stream, failure))
         # Wake the writer so that it sees that the stream is closed.
         work.set()
         if writing is not None:
             await writing
 
-    async def _write(self, lane: Lane[asyncio.Future[Any]], call: Any, work: asyncio.Event) -> None:
+    async def _write(self, stream: Stream[asyncio.Future[Any]], call: Any, work: asyncio.Event) -> None:
         try:
-            while lane.open:
-                group = self._core.next_group(lane)
+            while stream.open:
+                group = self._core.next_group(stream)
                 if group is not None:
                     await call.write(group)
                 elif self._ended:
@@ -214,7 +216,7 @@ class AsyncPipeline:
             # The reader also sees this failure and reports its cause.
             return
 
-    def _keep_time(self) -> None:
+    def _schedule_tick(self) -> None:
         if not self._core.outstanding:
             return
         loop = asyncio.get_running_loop()
@@ -227,19 +229,19 @@ class AsyncPipeline:
 
     def _tick(self) -> None:
         self._timer = None
-        settled, assigned = self._core.tick()
-        for lane, new in assigned:
-            self._wake(lane, new)
-        self._resolve(settled)
-        self._keep_time()
+        completed, assigned = self._core.tick()
+        for stream, new in assigned:
+            self._wake(stream, new)
+        self._resolve(completed)
+        self._schedule_tick()
 
-    async def _learn_placement(self, bucket: str) -> None:
+    async def _fetch_placement(self, bucket: str) -> None:
         # The token function may raise, or the client may be closed. Operations work without a placement.
         with suppress(Exception):
-            await self._connections.run(self._operations.learn_placement(bucket))
+            await self._connections.run(self._operations.fetch_placement(bucket))
 
-    def _resolve(self, settled: list[Settled[asyncio.Future[Any]]]) -> None:
-        for each in settled:
+    def _resolve(self, completed: list[Completion[asyncio.Future[Any]]]) -> None:
+        for each in completed:
             self._room.release()
             # The future is already done if the caller canceled it.
             if each.sink.done():
@@ -251,4 +253,4 @@ class AsyncPipeline:
         if not self._core.outstanding:
             self._idle.set()
         elif self._core.delayed:
-            self._keep_time()
+            self._schedule_tick()

@@ -201,7 +201,7 @@ class Client(BaseClient):
 
     def homes(self, bucket: str, key: str | bytes) -> list[str]:
         """Returns the node IDs of a key's replicas, or an empty list if direct routing is off."""
-        return self._connections.run(self._operations.homes(bucket, key), self._cancellation)
+        return self._connections.run(self._operations.replicas(bucket, key), self._cancellation)
 
     # ---- Linearizable buckets -------------------------------------------------------------
 
@@ -362,7 +362,7 @@ class Session:
     def __init__(self, client: Client, keys_max: int) -> None:
         self._client = client
         self._operations = SessionOperations(client._operations, keys_max)
-        self._turns = _Turns()
+        self._queues = _KeyQueues()
 
     def with_cancellation(self, cancellation: Cancellation) -> Self:
         """Returns a view of this session whose operations `cancellation` can cancel."""
@@ -372,7 +372,7 @@ class Session:
 
     def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> GetResult:
         """Reads a key. The result is never older than what this session has already seen."""
-        return self._in_turn(bucket, key, self._operations.get(bucket, key, read), Outcome.NONE)
+        return self._run_queued(bucket, key, self._operations.get(bucket, key, read), Outcome.NONE)
 
     def put(
         self,
@@ -389,11 +389,11 @@ class Session:
         steps = self._operations.put(
             bucket, key, value, ttl=ttl, expire_time=expire_time, keep_expiry=keep_expiry, write=write
         )
-        return self._in_turn(bucket, key, steps)
+        return self._run_queued(bucket, key, steps)
 
     def delete(self, bucket: str, key: str | bytes, *, write: WriteOptions | None = None) -> PutResult:
         """Deletes the versions of a key that this session has seen, or deletes blindly if there are none."""
-        return self._in_turn(bucket, key, self._operations.delete(bucket, key, write=write))
+        return self._run_queued(bucket, key, self._operations.delete(bucket, key, write=write))
 
     def update(
         self,
@@ -420,16 +420,16 @@ class Session:
             read=read,
             write=write,
         )
-        return self._in_turn(bucket, key, steps)
+        return self._run_queued(bucket, key, steps)
 
-    def _in_turn(
+    def _run_queued(
         self, bucket: str, key: str | bytes, steps: Steps[T], unsent: Outcome = Outcome.NOT_APPLIED
     ) -> T:
         """Runs `steps` after earlier operations on the key. The steps read the context only then."""
         client = self._client
-        with self._turns.take(session_key(bucket, key)) as turn:
-            with client._cancellation._covers(turn) if client._cancellation else nullcontext():
-                if not turn.wait(client._operations.settings.timeout):
+        with self._queues.take(session_key(bucket, key)) as ticket:
+            with client._cancellation._covers(ticket) if client._cancellation else nullcontext():
+                if not ticket.wait(client._operations.settings.timeout):
                     raise KindredError(
                         "timed out waiting for the session's earlier operations on this key",
                         code=grpc.StatusCode.DEADLINE_EXCEEDED,
@@ -439,34 +439,34 @@ class Session:
             return client._connections.run(steps, client._cancellation)
 
 
-class _Turn(threading.Event):
+class _Ticket(threading.Event):
     """A place in a key's queue. The event is set when it reaches the front or is canceled."""
 
     def cancel(self) -> None:
         self.set()
 
 
-class _Turns:
+class _KeyQueues:
     """A FIFO queue for each key that is in use. Only the operation at the front can run."""
 
     def __init__(self) -> None:
         self._guard = threading.Lock()
-        self._lines: dict[SessionKey, list[_Turn]] = {}
+        self._queues: dict[SessionKey, list[_Ticket]] = {}
 
     @contextmanager
-    def take(self, key: SessionKey) -> Iterator[_Turn]:
+    def take(self, key: SessionKey) -> Iterator[_Ticket]:
         """Joins a key's queue and yields a ticket to wait on. Leaves the queue on exit."""
-        turn = _Turn()
+        ticket = _Ticket()
         with self._guard:
-            line = self._lines.setdefault(key, [])
-            line.append(turn)
-            line[0].set()
+            queue = self._queues.setdefault(key, [])
+            queue.append(ticket)
+            queue[0].set()
         try:
-            yield turn
+            yield ticket
         finally:
             with self._guard:
-                line.remove(turn)
-                if line:
-                    line[0].set()
+                queue.remove(ticket)
+                if queue:
+                    queue[0].set()
                 else:
-                    del self._lines[key]
+                    del self._queues[key]

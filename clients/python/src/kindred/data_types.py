@@ -13,7 +13,7 @@ from concurrent.futures import Future
 import grpc
 
 from kindred._blocking import Cancellation, Connections
-from kindred._data_types import Extreme, Field, Sum, whole_number
+from kindred._data_types import Extreme, Field, Sum, int64
 from kindred._steps import Steps, T
 from kindred.errors import KindredError, Outcome
 from kindred.values import Value, ValueLike
@@ -43,14 +43,14 @@ class Counter(_DataType):
 
     def add(self, amount: int = 1) -> int:
         """Adds to the counter and returns the new value."""
-        amount = whole_number(amount)
+        amount = int64(amount)
         with self._lock:
             before = self._last
             joined = before if before is not None and before.take(amount) else None
             total = self._last = joined or Sum(amount, Future())
         if joined is None:
             self._send(total, before)
-        return total.answer.result()
+        return total.future.result()
 
     def subtract(self, amount: int = 1) -> int:
         """Subtracts from the counter and returns the new value."""
@@ -63,7 +63,7 @@ class Counter(_DataType):
     def _send(self, total: Sum[Future[int]], before: Sum[Future[int]] | None) -> None:
         try:
             if before is not None:
-                before.answer.exception()  # Waits for the previous call without raising its error.
+                before.future.exception()  # Waits for the previous call without raising its error.
         except BaseException:
             # The interrupt applies only to this thread. Others may need this call, so a new thread makes it.
             threading.Thread(target=self._send, args=(total, before), daemon=True).start()
@@ -71,14 +71,14 @@ class Counter(_DataType):
         try:
             with self._lock:
                 amount = total.send()
-            total.answer.set_result(self._run(self._field.add(amount)))
+            total.future.set_result(self._run(self._field.add(amount)))
         except Exception as error:
-            total.answer.set_exception(error)
+            total.future.set_exception(error)
         except BaseException:
             # The interrupt applies only to this thread. Other threads that share the call get an error.
             with self._lock:
                 total.send()
-            total.answer.set_exception(
+            total.future.set_exception(
                 KindredError(
                     "the thread that made the call was interrupted",
                     code=grpc.StatusCode.CANCELLED,

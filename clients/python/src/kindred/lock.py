@@ -29,7 +29,7 @@ class Lock:
         self._connections = connections
         self._holding = holding
         self._released = Cancellation()
-        threading.Thread(target=self._keep, name=f"kindred lock {holding.name}", daemon=True).start()
+        threading.Thread(target=self._renew, name=f"kindred lock {holding.name}", daemon=True).start()
 
     @property
     def held(self) -> bool:
@@ -51,7 +51,7 @@ class Lock:
     ) -> None:
         self.release()
 
-    def _keep(self) -> None:
+    def _renew(self) -> None:
         try:
             self._connections.run(_lock.keep(self._holding), self._released)
         finally:

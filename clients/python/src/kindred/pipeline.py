@@ -17,7 +17,7 @@ from kindred import _pipeline
 from kindred._blocking import Connections
 from kindred._failure import Failure, from_rpc_error, no_token
 from kindred._operations import Operations
-from kindred._pipeline import IN_FLIGHT, Lane, PipelineCore, Settled
+from kindred._pipeline import IN_FLIGHT, Completion, PipelineCore, Stream
 from kindred._settings import Metadata
 from kindred.errors import ClientClosedError, InvalidRequestError
 from kindred.options import Blind, ReadOptions, WriteOptions
@@ -52,7 +52,7 @@ class Pipeline:
         self._closed = False
         self._ended = False
         self._threads: list[threading.Thread] = []
-        self._start(self._keep_time, "clock")
+        self._start(self._run_timer, "clock")
 
     def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> Future[GetResult]:
         """Submits a read. See `Client.get`."""
@@ -138,15 +138,15 @@ class Pipeline:
                 self._room.wait()
             if self._closed:
                 raise ClientClosedError("pipeline")
-            lane, new = core.submit(message, request, result_of, future)
+            stream, new = core.submit(message, request, result_of, future)
             if new:
-                self._start(partial(self._serve, lane), f"lane {lane.endpoint}")
-            elif len(lane.waiting) == 1:
+                self._start(partial(self._serve, stream), f"stream {stream.endpoint}")
+            elif len(stream.waiting) == 1:
                 self._work.notify_all()
             if core.outstanding == 1:
                 self._ticks.notify()
             if core.placement_wanted(request.key.bucket):
-                self._start(partial(self._learn_placement, request.key.bucket), "placement")
+                self._start(partial(self._fetch_placement, request.key.bucket), "placement")
         return future
 
     def _start(self, run: Callable[[], None], name: str) -> None:
@@ -155,50 +155,50 @@ class Pipeline:
         self._threads.append(thread)
         thread.start()
 
-    def _groups(self, lane: Lane[Future[Any]]) -> Iterator[kv_pb2.PipelineRequest]:
+    def _groups(self, stream: Stream[Future[Any]]) -> Iterator[kv_pb2.PipelineRequest]:
         """Yields the requests of a stream. gRPC pulls the next one on its own thread after each write."""
         while True:
             with self._lock:
-                while (group := self._core.next_group(lane)) is None:
-                    if self._ended or not lane.open:
+                while (group := self._core.next_group(stream)) is None:
+                    if self._ended or not stream.open:
                         return
                     self._work.wait()
             yield group
 
-    def _serve(self, lane: Lane[Future[Any]]) -> None:
+    def _serve(self, stream: Stream[Future[Any]]) -> None:
         """Runs a stream until it ends."""
         try:
             metadata = self._connections.metadata
         except Exception as error:
             failure: Failure | None = no_token(error)
         else:
-            failure = self._read(lane, metadata)
+            failure = self._read(stream, metadata)
         with self._lock:
-            settled = self._core.ended(lane, failure)
+            completed = self._core.ended(stream, failure)
             self._room.notify_all()
             self._work.notify_all()
             self._ticks.notify()
-        _resolve(settled)
+        _resolve(completed)
 
-    def _read(self, lane: Lane[Future[Any]], metadata: Metadata) -> Failure | None:
+    def _read(self, stream: Stream[Future[Any]], metadata: Metadata) -> Failure | None:
         """Opens a stream and reads its responses. Returns its failure, or None if it ended cleanly."""
-        lane.is_outdated = lambda: self._connections.metadata != metadata
+        stream.is_outdated = lambda: self._connections.metadata != metadata
         try:
-            stream = self._connections.methods(lane.endpoint)["Pipeline"]
-            call = stream(self._groups(lane), metadata=metadata)
+            method = self._connections.methods(stream.endpoint)["Pipeline"]
+            call = method(self._groups(stream), metadata=metadata)
             with self._lock:
-                lane.cancel = call.cancel
+                stream.cancel = call.cancel
                 if self._ended:
                     call.cancel()
             for response in call:
                 with self._lock:
-                    settled = self._core.answered(lane, response)
+                    completed = self._core.on_response(stream, response)
                     self._room.notify_all()
-                    if not lane.open:
+                    if not stream.open:
                         self._work.notify_all()
                     if self._core.delayed:
                         self._ticks.notify()
-                _resolve(settled)
+                _resolve(completed)
         except grpc.RpcError as error:
             return from_rpc_error(error)
         except (ClientClosedError, ValueError) as error:
@@ -206,31 +206,31 @@ class Pipeline:
             return Failure(grpc.StatusCode.CANCELLED, "the client is closed", cause=error)
         return None
 
-    def _learn_placement(self, bucket: str) -> None:
+    def _fetch_placement(self, bucket: str) -> None:
         # The token function may raise, or the client may be closed. Operations work without a placement.
         with suppress(Exception):
-            self._connections.run(self._operations.learn_placement(bucket), None)
+            self._connections.run(self._operations.fetch_placement(bucket), None)
 
-    def _keep_time(self) -> None:
+    def _run_timer(self) -> None:
         while True:
             with self._lock:
                 if self._ended:
                     return
                 self._ticks.wait(self._core.until_tick() if self._core.outstanding else None)
-                settled, assigned = self._core.tick()
-                for lane, new in assigned:
+                completed, assigned = self._core.tick()
+                for stream, new in assigned:
                     if new:
-                        self._start(partial(self._serve, lane), f"lane {lane.endpoint}")
+                        self._start(partial(self._serve, stream), f"stream {stream.endpoint}")
                 if assigned:
                     self._work.notify_all()
-                if settled:
+                if completed:
                     self._room.notify_all()
-            _resolve(settled)
+            _resolve(completed)
 
 
-def _resolve(settled: list[Settled[Future[Any]]]) -> None:
+def _resolve(completed: list[Completion[Future[Any]]]) -> None:
     # Call this without holding the lock, because the futures' callbacks can run arbitrary code.
-    for each in settled:
+    for each in completed:
         if each.error is None:
             each.sink.set_result(each.result)
         else:

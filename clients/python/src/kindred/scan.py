@@ -70,8 +70,8 @@ class BaseScan(ResumedStream[R]):
 
     def _items_of(self, message: kv_pb2.ScanResponse) -> Iterable[Any]:
         if self._request.content == STATES:
-            return ((_wire.own_name(row.key), _wire.key_state(row.result)) for row in message.rows)
-        return (_wire.own_name(row.key) for row in message.rows)
+            return ((_wire.key_name(row.key), _wire.key_state(row.result)) for row in message.rows)
+        return (_wire.key_name(row.key) for row in message.rows)
 
     def _used(self, message: kv_pb2.ScanResponse) -> None:
         super()._used(message)

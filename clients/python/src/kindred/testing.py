@@ -73,10 +73,10 @@ def check_resolver(
         examples: list[ValueLike | None] = [*values, None]
         if len(examples) < 3:
             raise ValueError("check_resolver requires at least two sample values")
-        chance = random.Random(seed)
+        rng = random.Random(seed)
         for _ in range(cases):
-            drawn = [chance.choice(examples) for _ in range(chance.randint(2, _SIBLINGS_MAX))]
-            _check_case(resolver, [(value, chance.randint(0, 2)) for value in drawn])
+            drawn = [rng.choice(examples) for _ in range(rng.randint(2, _SIBLINGS_MAX))]
+            _check_case(resolver, [(value, rng.randint(0, 2)) for value in drawn])
     else:
         _check_strategy(resolver, values, cases)
 
@@ -134,8 +134,8 @@ def _check_case(resolver: Resolver, drawn: Sequence[tuple[ValueLike | None, int]
     )
     backwards = _fold(lambda left, right: resolve(right, left), versions[::-1])
     expect("associative", "resolve(a, resolve(b, ...))", backwards, "resolve(a, b, ...)", everything)
-    twin = everything._replace(dot=Dot(len(versions) + 1, 1, 1))
-    again = resolve(everything, twin)
+    duplicate = everything._replace(dot=Dot(len(versions) + 1, 1, 1))
+    again = resolve(everything, duplicate)
     expect("idempotent", "resolve(r, r) for r = resolve(a, b, ...)", again, "r itself", everything)
 
 

@@ -80,7 +80,7 @@ class BaseWatch(ResumedStream[WatchEvent]):
         if message.gap:
             yield Gap()
         for change in message.changes:
-            yield Changed(_wire.own_name(change.key), _wire.key_state(change.state), change.replayed)
+            yield Changed(_wire.key_name(change.key), _wire.key_state(change.state), change.replayed)
         if message.synced:
             yield Synced()
 
