@@ -51,8 +51,7 @@ class NoConnection:
 
     text: str
     misconfigured: bool = False
-    """True if the failure persists until an operator fixes a certificate, a clock or the client's settings.
-    """
+    """True if an operator must fix a certificate, a clock or the client's settings."""
 
     def message(self, endpoint: str) -> str:
         return f"no connection to {endpoint}: {self.text}"

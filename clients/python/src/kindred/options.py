@@ -76,8 +76,7 @@ class ReadOptions:
     consistency: Consistency | int | None = None
     """A consistency level or a number of replicas. Defaults to the bucket's setting."""
     min_context: Context | None = None
-    """The oldest acceptable state. The read fails with CONTEXT_NOT_REACHED instead of returning older data.
-    """
+    """The oldest acceptable state. The read fails with CONTEXT_NOT_REACHED if it finds only older data."""
     on_conflict: OnConflict | None = None
     omit_data: bool = False
     """If true, the response has only the versions, context and report, without the data."""
