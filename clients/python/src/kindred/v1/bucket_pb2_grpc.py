@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class BucketServiceStub:
-    """Shows the buckets of the cluster. They come from its configuration, so this service only reads.
+    """Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
     """
 
     def __init__(self, channel):
@@ -48,18 +48,18 @@ class BucketServiceStub:
 
 
 class BucketServiceServicer:
-    """Shows the buckets of the cluster. They come from its configuration, so this service only reads.
+    """Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
     """
 
     def GetBucket(self, request, context):
-        """Shows one bucket. A name that the configuration lacks: NOT_FOUND + BUCKET_UNKNOWN.
+        """Returns one bucket. If the bucket doesn't exist, the call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListBuckets(self, request, context):
-        """Shows all buckets, sorted by name, page by page.
+        """Returns one page of the buckets, sorted by name.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -87,7 +87,7 @@ def add_BucketServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class BucketService:
-    """Shows the buckets of the cluster. They come from its configuration, so this service only reads.
+    """Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
     """
 
     @staticmethod

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class DiagnosticServiceStub:
-    """Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing.
+    """Reports the contents of replicas and the health of a node. These methods never change or repair data.
     """
 
     def __init__(self, channel):
@@ -58,32 +58,32 @@ class DiagnosticServiceStub:
 
 
 class DiagnosticServiceServicer:
-    """Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing.
+    """Reports the contents of replicas and the health of a node. These methods never change or repair data.
     """
 
     def InspectKey(self, request, context):
-        """Asks every replica of a key what it holds, and shows their answers side by side.
+        """Queries every replica of a key and returns what each one stores.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetNodeStatus(self, request, context):
-        """Shows how the answering node is doing.
+        """Returns the status of the responding node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetHotSpots(self, request, context):
-        """Names the keys and callers that the answering node has been busy with for the last ten seconds or so.
+        """Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def MeasureDivergence(self, request, context):
-        """Draws keys at random among those that the answering node holds, and tells on how many the replicas differ now.
+        """Takes a random sample of the responding node's keys and counts those whose replicas currently differ.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -121,7 +121,7 @@ def add_DiagnosticServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class DiagnosticService:
-    """Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing.
+    """Reports the contents of replicas and the health of a node. These methods never change or repair data.
     """
 
     @staticmethod

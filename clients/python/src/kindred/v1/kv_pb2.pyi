@@ -26,7 +26,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 class GetRequest(_message.Message):
     """---- Get ----------------------------------------------------------------------------------
 
-    Asks for one key.
+    A request to read one key.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -35,11 +35,11 @@ class GetRequest(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def key(self) -> _types_pb2.Key:
-        """Which key. Required."""
+        """The key to read. Required."""
 
     @_builtins.property
     def options(self) -> _types_pb2.ReadOptions:
-        """How to read. Default: as the bucket says."""
+        """The read options. Default: the bucket's settings."""
 
     def __init__(
         self,
@@ -70,23 +70,23 @@ class GetResponse(_message.Message):
         STATE_UNSPECIFIED: GetResponse._State.ValueType  # 0
         """Never sent."""
         STATE_FOUND: GetResponse._State.ValueType  # 1
-        """Exactly one version is answered: the only one, or the one that PICK_LATEST chose."""
+        """The response has exactly one version: the only one, or the one that `CONFLICT_MODE_PICK_LATEST` chose."""
         STATE_CONFLICT: GetResponse._State.ValueType  # 2
-        """Several versions raced. Merge them, and Put the result with `context`."""
+        """The key has siblings. Merge them, and write the result with `context`."""
         STATE_ABSENT: GetResponse._State.ValueType  # 3
-        """Never written, deleted or expired."""
+        """The key was never written, was deleted or has expired."""
 
     class State(_State, metaclass=_StateEnumTypeWrapper):
-        """What was found."""
+        """The result of a read."""
 
     STATE_UNSPECIFIED: GetResponse.State.ValueType  # 0
     """Never sent."""
     STATE_FOUND: GetResponse.State.ValueType  # 1
-    """Exactly one version is answered: the only one, or the one that PICK_LATEST chose."""
+    """The response has exactly one version: the only one, or the one that `CONFLICT_MODE_PICK_LATEST` chose."""
     STATE_CONFLICT: GetResponse.State.ValueType  # 2
-    """Several versions raced. Merge them, and Put the result with `context`."""
+    """The key has siblings. Merge them, and write the result with `context`."""
     STATE_ABSENT: GetResponse.State.ValueType  # 3
-    """Never written, deleted or expired."""
+    """The key was never written, was deleted or has expired."""
 
     STATE_FIELD_NUMBER: _builtins.int
     VERSIONS_FIELD_NUMBER: _builtins.int
@@ -94,24 +94,26 @@ class GetResponse(_message.Message):
     REPORT_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     state: Global___GetResponse.State.ValueType
-    """Whether there is one version, several, or none."""
+    """Whether the key has one version, several versions or none."""
     context: _builtins.bytes
-    """Covers all that is stored, deletions included. Opaque, at most 4 KiB, always set, valid only for
-    this key of this cluster. Give it to the next write, or as ReadOptions.min_context.
+    """An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
+    `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
+    this cluster.
     """
     revision: _builtins.int
-    """In linearizable buckets: names this state of the key. It grows with every write, also over deletions. 0: the key was never written.
-    Elsewhere: unset.
+    """The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
+    deleted in between. It is 0 if the key was never written.
     """
     @_builtins.property
     def versions(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Version]:
-        """The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-        a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+        """The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+        the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+        appears as `deleted`.
         """
 
     @_builtins.property
     def report(self) -> _types_pb2.ReadReport:
-        """How the answer came about."""
+        """Details of how the read was served."""
 
     def __init__(
         self,
@@ -136,7 +138,7 @@ Global___GetResponse: _TypeAlias = GetResponse  # noqa: Y015
 class PutRequest(_message.Message):
     """---- Put ----------------------------------------------------------------------------------
 
-    Asks to store one value.
+    A request to store one value.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -152,42 +154,50 @@ class PutRequest(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     RETURN_CURRENT_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """A context of this key from an earlier answer: supersede exactly what it covers. At most 4 KiB;
-    damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+    """A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
+    covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+    `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
     """
     blind: _types_pb2.BlindWrite.ValueType
-    """No context: what to do with what is stored."""
+    """How a write without a context treats the stored versions."""
     keep_expiry: _builtins.bool
-    """When the stored value expires that this write supersedes; of several, the latest; never, if one
-    of them never does or nothing is superseded. Must be true when set.
+    """Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
+    time applies. The new version never expires if one of those values never expires, or if the write replaces
+    nothing. Must be true if set.
     """
     return_current: _builtins.bool
-    """With a condition that is false: answer the value that is there, too. Default: false, only its revision and context."""
+    """Whether to return the current value when the condition is false. Default: false, which returns only the current
+    revision and context.
+    """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
-        """Which key. Required."""
+        """The key to write. Required."""
 
     @_builtins.property
     def value(self) -> _types_pb2.Value:
-        """What to store. Required; an empty Value stores zero bytes."""
+        """The value to store. Required. An empty `Value` stores zero bytes."""
 
     @_builtins.property
     def condition(self) -> Global___Condition:
-        """What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT."""
+        """A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+        combined with a context or `BLIND_WRITE_REJECT`.
+        """
 
     @_builtins.property
     def ttl(self) -> _duration_pb2.Duration:
-        """This long after the write, by the coordinating node's clock; more than zero, at most 100 years."""
+        """The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+        than zero and at most 100 years.
+        """
 
     @_builtins.property
     def expire_time(self) -> _timestamp_pb2.Timestamp:
-        """At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-        once.
+        """The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+        immediately reads as absent.
         """
 
     @_builtins.property
     def options(self) -> _types_pb2.WriteOptions:
-        """How to write. Default: as the bucket says."""
+        """The write options. Default: the bucket's settings."""
 
     def __init__(
         self,
@@ -228,7 +238,9 @@ Global___PutRequest: _TypeAlias = PutRequest  # noqa: Y015
 
 @_typing.final
 class Condition(_message.Message):
-    """What must be true for a write to happen: the key is looked at and written in one moment. Only in linearizable buckets."""
+    """A test that must be true for a write to be applied. Kindred checks the condition and writes the key atomically.
+    Conditions are available only in linearizable buckets.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -237,15 +249,18 @@ class Condition(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     absent: _builtins.bool
-    """The key was never written, or was deleted, or has expired. Must be true."""
+    """Requires that the key was never written, was deleted or has expired. Must be true if set."""
     present: _builtins.bool
-    """The key has a value. Must be true."""
+    """Requires that the key has a value. Must be true if set."""
     revision: _builtins.int
-    """The key was not written since the answer that had this revision. 0: it was never written. A revision from an answer about an absent
-    key may be refused although nobody wrote, once old deletions have been forgotten: use `absent` there.
+    """Requires that the key has not been written since the response that returned this revision. Use 0 to require that
+    the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
+    garbage-collected, the revision of an absent key may not match even though the key was not written.
     """
     data: _builtins.bytes
-    """The key has a value with exactly this Value.data. It may have been another one in between. At most Bucket.max_value_bytes."""
+    """Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
+    and then changed back. The limit is `Bucket.max_value_bytes`.
+    """
     def __init__(
         self,
         *,
@@ -266,7 +281,7 @@ Global___Condition: _TypeAlias = Condition  # noqa: Y015
 
 @_typing.final
 class PutResponse(_message.Message):
-    """The value is stored."""
+    """The result of a put."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -278,32 +293,38 @@ class PutResponse(_message.Message):
     VERSIONS_HELD_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     applied: _builtins.bool
-    """In linearizable buckets: whether the value is stored. False: `condition` is false, and nothing was written. Unset elsewhere."""
+    """Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
+    was written.
+    """
     context: _builtins.bytes
-    """Covers this write and what it superseded. Give it to the next Put of this key, or as
-    ReadOptions.min_context to read this write back at any level. At most 4 KiB. Not applied: covers what is there.
+    """A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
+    this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
+    applied, the context covers the current state.
     """
     versions_held: _builtins.int
-    """How many versions a reader of the coordinating replica would have been shown right after this write, deletions
-    included. 1: this one alone. More: writes raced (or ADD_SIBLING was asked for), so read with `context` as
-    ReadOptions.min_context, and resolve; other replicas may know of more. 0: not known, because the write was repeated
-    and has been superseded meanwhile, or because only hints of it are kept so far.
+    """The number of versions, including deletions, that a read of the coordinating replica would have returned right
+    after this write. Other replicas may have more.
+
+    A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
+    that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
+    resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
+    since been replaced, or because the write is stored only as hints so far.
     """
     revision: _builtins.int
-    """In linearizable buckets: the revision that this write has given the key, or that the key has, if nothing was written. A lock's fencing
-    token.
+    """The revision that this write gave the key, or the current revision if nothing was written. It is set only in
+    linearizable buckets. A lock uses it as its fencing token.
     """
     @_builtins.property
     def dot(self) -> _types_pb2.Dot:
-        """The name of the version that this write made."""
+        """The dot of the version that this write created."""
 
     @_builtins.property
     def current(self) -> Global___GetResponse:
-        """What the key holds, if the write was not applied and PutRequest.return_current is set."""
+        """The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true."""
 
     @_builtins.property
     def report(self) -> _types_pb2.WriteReport:
-        """How far the write had come."""
+        """How far the write had been replicated when the server responded."""
 
     def __init__(
         self,
@@ -339,7 +360,7 @@ Global___PutResponse: _TypeAlias = PutResponse  # noqa: Y015
 class DeleteRequest(_message.Message):
     """---- Delete -------------------------------------------------------------------------------
 
-    Asks to delete one key.
+    A request to delete one key.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -352,31 +373,33 @@ class DeleteRequest(_message.Message):
     RETURN_CURRENT_FIELD_NUMBER: _builtins.int
     KEEPS_LATER_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """A context of this key from an earlier answer: delete exactly what it covers. At most 4 KiB;
-    damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+    """A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
+    covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+    `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
     """
     blind: _types_pb2.BlindWrite.ValueType
-    """No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-    holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-    there is a value.
+    """How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+    coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+    `BLIND_WRITE_REJECT` fails if the key has a value.
     """
     return_current: _builtins.bool
-    """As PutRequest.return_current."""
+    """Whether to return the current value when the condition is false. See `PutRequest.return_current`."""
     keeps_later: _builtins.bool
-    """Where the last write wins: date the deletion right after what `context` covers, so that whatever was written later stays, also by a node
-    whose clock is behind. Needs a context. Elsewhere contexts do so anyway. Default: false.
+    """In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
+    later write then survives, even one from a node whose clock is behind. This option requires a context. In other
+    buckets, a deletion with a context always preserves later writes. Default: false.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
-        """Which key. Required."""
+        """The key to delete. Required."""
 
     @_builtins.property
     def condition(self) -> Global___Condition:
-        """As PutRequest.condition."""
+        """A condition that must be true for the key to be deleted. See `PutRequest.condition`."""
 
     @_builtins.property
     def options(self) -> _types_pb2.WriteOptions:
-        """How to write. Default: as the bucket says."""
+        """The write options. Default: the bucket's settings."""
 
     def __init__(
         self,
@@ -414,7 +437,7 @@ Global___DeleteRequest: _TypeAlias = DeleteRequest  # noqa: Y015
 
 @_typing.final
 class DeleteResponse(_message.Message):
-    """The key is deleted."""
+    """The result of a deletion."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -426,28 +449,29 @@ class DeleteResponse(_message.Message):
     VERSIONS_HELD_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     applied: _builtins.bool
-    """As PutResponse.applied."""
+    """Whether the deletion was applied. See `PutResponse.applied`."""
     context: _builtins.bytes
-    """Covers this delete and what it superseded: give it to the Put that creates the key again. At
-    most 4 KiB. Not applied: covers what is there.
+    """A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
+    creates the key again. If the deletion was not applied, the context covers the current state.
     """
     versions_held: _builtins.int
-    """How many versions a reader of the coordinating replica would have been shown right after this write, this deletion
-    included: as PutResponse.versions_held. More than 1: a value raced the delete and survives it.
+    """The number of versions, including this deletion, that a read of the coordinating replica would have returned right
+    after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+    `PutResponse.versions_held`.
     """
     revision: _builtins.int
-    """As PutResponse.revision."""
+    """The revision of the key. See `PutResponse.revision`."""
     @_builtins.property
     def current(self) -> Global___GetResponse:
-        """As PutResponse.current."""
+        """The current state of the key. See `PutResponse.current`."""
 
     @_builtins.property
     def report(self) -> _types_pb2.WriteReport:
-        """How far the write had come."""
+        """How far the deletion had been replicated when the server responded."""
 
     @_builtins.property
     def dot(self) -> _types_pb2.Dot:
-        """The name of the deletion that this write made."""
+        """The dot of the deletion."""
 
     def __init__(
         self,
@@ -483,7 +507,7 @@ Global___DeleteResponse: _TypeAlias = DeleteResponse  # noqa: Y015
 class TouchRequest(_message.Message):
     """---- Touch --------------------------------------------------------------------------------
 
-    Asks to change when one key expires.
+    A request to change the expiration time of one key.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -495,29 +519,31 @@ class TouchRequest(_message.Message):
     CONTEXT_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     never: _builtins.bool
-    """Not at all. Must be true when set."""
+    """Removes the expiration time. Must be true if set."""
     context: _builtins.bytes
-    """A context of this key from an earlier answer: touch only what it covers. At most 4 KiB. Default:
-    empty, what is stored. A key that holds several versions, or one that the context does not cover,
-    cannot be touched: FAILED_PRECONDITION + CONFLICT.
+    """A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
+    If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
+    (`CONFLICT`). Default: empty, which touches the stored version.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
-        """Which key. Required."""
+        """The key to touch. Required."""
 
     @_builtins.property
     def ttl(self) -> _duration_pb2.Duration:
-        """This long after the write, by the coordinating node's clock; more than zero, at most 100 years."""
+        """The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+        zero and at most 100 years.
+        """
 
     @_builtins.property
     def expire_time(self) -> _timestamp_pb2.Timestamp:
-        """At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-        once.
+        """The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+        immediately reads as absent.
         """
 
     @_builtins.property
     def options(self) -> _types_pb2.WriteOptions:
-        """How to write. Default: as the bucket says."""
+        """The write options. Default: the bucket's settings."""
 
     def __init__(
         self,
@@ -541,7 +567,7 @@ Global___TouchRequest: _TypeAlias = TouchRequest  # noqa: Y015
 
 @_typing.final
 class TouchResponse(_message.Message):
-    """The expiry is changed, or the key was absent."""
+    """The result of a touch."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -549,12 +575,14 @@ class TouchResponse(_message.Message):
     CONTEXT_FIELD_NUMBER: _builtins.int
     REPORT_FIELD_NUMBER: _builtins.int
     applied: _builtins.bool
-    """False when the key was absent, deleted or expired: nothing was written."""
+    """Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+    written.
+    """
     context: _builtins.bytes
-    """Covers what is stored now. At most 4 KiB."""
+    """A context that covers the current state of the key, at most 4 KiB."""
     @_builtins.property
     def report(self) -> _types_pb2.WriteReport:
-        """How far the write had come. Unset when not applied."""
+        """How far the write had been replicated when the server responded. It is unset if the touch was not applied."""
 
     def __init__(
         self,
@@ -575,7 +603,7 @@ Global___TouchResponse: _TypeAlias = TouchResponse  # noqa: Y015
 class UpdateRequest(_message.Message):
     """---- Update -------------------------------------------------------------------------------
 
-    Asks to change one value.
+    A request to update one CRDT.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -586,28 +614,32 @@ class UpdateRequest(_message.Message):
     TTL_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """A context of this key from an earlier answer, at most 4 KiB. Removals, and disabling a flag, affect only what it covers. A counter that
-    has changed since is not removed. Default: empty, everything that a quorum of replicas holds.
+    """A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
+    the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
+    which covers everything that a quorum of replicas holds.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
-        """Which key. Required."""
+        """The key to update. Required."""
 
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Change]:
-        """What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together."""
+        """The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+        together.
+        """
 
     @_builtins.property
     def ttl(self) -> _duration_pb2.Duration:
-        """How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-        changes it later.
+        """The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+        change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
         """
 
     @_builtins.property
     def options(self) -> _types_pb2.WriteOptions:
-        """How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-        that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-        key with its value, and more in memory for ten minutes.
+        """The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+        every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+        and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+        key's last 32 updates with the value, and keeps more in memory for ten minutes.
         """
 
     def __init__(
@@ -629,7 +661,9 @@ Global___UpdateRequest: _TypeAlias = UpdateRequest  # noqa: Y015
 
 @_typing.final
 class Change(_message.Message):
-    """One change. Its type belongs to the field's name: `count` and `assign` under one name are two fields."""
+    """One change to a CRDT. A field is identified by its name and its type, so `count` and `assign` with the same path
+    change two separate fields.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -645,36 +679,42 @@ class Change(_message.Message):
     REMOVE_FIELD_NUMBER: _builtins.int
     RUNNING_TOTAL_FIELD_NUMBER: _builtins.int
     count: _builtins.int
-    """Add this to a counter; less than zero subtracts."""
+    """Adds this amount to a counter. A negative amount subtracts."""
     count_up: _builtins.int
-    """Add this to a counter that only counts up."""
+    """Adds this amount to a grow-only counter."""
     at_least: _builtins.int
-    """Raise a maximum to this, if it is smaller."""
+    """Raises a maximum to this number if it is currently smaller."""
     at_most: _builtins.int
-    """Lower a minimum to this, if it is larger."""
+    """Lowers a minimum to this number if it is currently larger."""
     flag: _builtins.bool
-    """Enable a flag, or disable it. Enabling wins over a disabling that had not seen it."""
+    """Enables or disables a flag. If both happen concurrently, the flag is enabled."""
     remove: _builtins.bool
-    """Remove everything under `path`, which is required here. Must be true. A change wins over a removal that had not seen it."""
+    """Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
+    Must be true if set.
+    """
     @_builtins.property
     def path(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value."""
+        """The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+        each. Default: empty, which changes the key's top-level value.
+        """
 
     @_builtins.property
     def assign(self) -> _types_pb2.Value:
-        """Assign a value to a register. The latest one stays."""
+        """Assigns a value to a register. The latest assignment wins."""
 
     @_builtins.property
     def set(self) -> Global___SetChange:
-        """Change a set. Adding a member wins over a removal that had not seen it."""
+        """Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set."""
 
     @_builtins.property
     def once_set(self) -> Global___SetChange:
-        """Change a set to which a removed member never returns."""
+        """Adds or removes members of a set in which a removed member can never be added again."""
 
     @_builtins.property
     def running_total(self) -> Global___RunningTotal:
-        """Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets."""
+        """Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+        counted twice. It is available only in linearizable buckets.
+        """
 
     def __init__(
         self,
@@ -703,10 +743,11 @@ Global___Change: _TypeAlias = Change  # noqa: Y015
 
 @_typing.final
 class RunningTotal(_message.Message):
-    """Everything that one client has added to a counter so far. The counter remembers it for each client. So a call that is repeated, however late and
-    through whichever node, changes nothing.
+    """The total that one client has added to a counter so far. The counter stores each client's total, so a duplicate call
+    has no effect, no matter when it arrives or through which node.
 
-    A client has one call under way, and adds up what waits. When a call fails, the next one settles it: what its total leaves out does not count.
+    A client keeps one call in flight and accumulates further increments while it waits. If a call fails, the next call
+    determines its outcome: an amount that the next total leaves out is not counted.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -715,13 +756,18 @@ class RunningTotal(_message.Message):
     SEQUENCE_FIELD_NUMBER: _builtins.int
     TOTAL_FIELD_NUMBER: _builtins.int
     writer_id: _builtins.bytes
-    """Names the client to this counter. Empty in its first call, which adds nothing and has no sequence: UpdateResponse.writer_id has the name to
-    use from then on. A counter remembers 4,096 clients, and forgets the one that has been idle longest: FAILED_PRECONDITION + WRITER_EXPIRED.
+    """The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
+    number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
+    that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
     """
     sequence: _builtins.int
-    """Which call of the client this is, from 1. Repeat a call without an answer with the same sequence and total, and with WriteOptions.retry."""
+    """The sequence number of this call, starting at 1. If a call gets no response, retry it with the same sequence number
+    and total, and set `WriteOptions.retry`.
+    """
     total: _builtins.int
-    """What this client has added in all, this call included; less than zero if it has subtracted more."""
+    """The sum of everything that this client has added, including this call. It is negative if the client has subtracted
+    more than it has added.
+    """
     def __init__(
         self,
         *,
@@ -739,7 +785,9 @@ Global___RunningTotal: _TypeAlias = RunningTotal  # noqa: Y015
 
 @_typing.final
 class SetChange(_message.Message):
-    """Members to remove and to add, 1 to 1,024 bytes each. One that is in both lists is there afterwards, except in a `once_set`."""
+    """The members to add to and remove from a set. Each member is 1 to 1,024 bytes. A member that appears in both lists
+    ends up in the set, except in a `once_set`.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -747,11 +795,11 @@ class SetChange(_message.Message):
     REMOVE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def add(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """Members to add."""
+        """The members to add."""
 
     @_builtins.property
     def remove(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """Members to remove."""
+        """The members to remove."""
 
     def __init__(
         self,
@@ -769,7 +817,7 @@ Global___SetChange: _TypeAlias = SetChange  # noqa: Y015
 
 @_typing.final
 class UpdateResponse(_message.Message):
-    """The value is changed."""
+    """The result of an update."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -779,22 +827,22 @@ class UpdateResponse(_message.Message):
     DOT_FIELD_NUMBER: _builtins.int
     WRITER_ID_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """Covers what that replica holds. Give it to a later Update whose removals shall affect only that, or as ReadOptions.min_context to read
-    this update back at any level. At most 4 KiB.
+    """A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
+    removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
     """
     writer_id: _builtins.bytes
-    """For a RunningTotal without a `writer_id`: the one to use from now on. Else unset."""
+    """The writer ID to use in later calls. It is set only in response to a `RunningTotal` that has no `writer_id`."""
     @_builtins.property
     def value(self) -> _types_pb2.MergedValue:
-        """The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB."""
+        """The new value on the coordinating replica. It is unset if the value is larger than 64 KiB."""
 
     @_builtins.property
     def report(self) -> _types_pb2.WriteReport:
-        """How far the update had come."""
+        """How far the update had been replicated when the server responded."""
 
     @_builtins.property
     def dot(self) -> _types_pb2.Dot:
-        """The name of the write that the update made."""
+        """The dot of the update."""
 
     def __init__(
         self,
@@ -819,7 +867,7 @@ Global___UpdateResponse: _TypeAlias = UpdateResponse  # noqa: Y015
 class BatchGetRequest(_message.Message):
     """---- Batches ------------------------------------------------------------------------------
 
-    Asks for many keys.
+    A request to read multiple keys.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -828,11 +876,13 @@ class BatchGetRequest(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def keys(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Key]:
-        """Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE."""
+        """The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+        (`TOO_LARGE`).
+        """
 
     @_builtins.property
     def options(self) -> _types_pb2.ReadOptions:
-        """How to read, for every key. `min_context` belongs to one key and is not allowed here."""
+        """The read options for all keys. `min_context` is not allowed, because a context belongs to a single key."""
 
     def __init__(
         self,
@@ -850,7 +900,7 @@ Global___BatchGetRequest: _TypeAlias = BatchGetRequest  # noqa: Y015
 
 @_typing.final
 class BatchGetResponse(_message.Message):
-    """The result for one key."""
+    """The result for one key of a batch."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -858,14 +908,14 @@ class BatchGetResponse(_message.Message):
     STATUS_FIELD_NUMBER: _builtins.int
     RESULT_FIELD_NUMBER: _builtins.int
     index: _builtins.int
-    """Which key: its position in BatchGetRequest.keys, from 0."""
+    """The zero-based position of the key in `BatchGetRequest.keys`."""
     @_builtins.property
     def status(self) -> _types_pb2.ItemStatus:
-        """Why this item failed. Unset: OK."""
+        """The error for this item. It is unset if the item succeeded."""
 
     @_builtins.property
     def result(self) -> Global___GetResponse:
-        """The answer. Unset if the item failed."""
+        """The state of the key. It is unset if the item failed."""
 
     def __init__(
         self,
@@ -884,7 +934,7 @@ Global___BatchGetResponse: _TypeAlias = BatchGetResponse  # noqa: Y015
 
 @_typing.final
 class Mutation(_message.Message):
-    """One write of a batch."""
+    """One write in a batch."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -893,15 +943,15 @@ class Mutation(_message.Message):
     UPDATE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def put(self) -> Global___PutRequest:
-        """Store a value."""
+        """Stores a value."""
 
     @_builtins.property
     def delete(self) -> Global___DeleteRequest:
-        """Delete a key."""
+        """Deletes a key."""
 
     @_builtins.property
     def update(self) -> Global___UpdateRequest:
-        """Change a value that merges by itself."""
+        """Updates a CRDT."""
 
     def __init__(
         self,
@@ -922,7 +972,7 @@ Global___Mutation: _TypeAlias = Mutation  # noqa: Y015
 
 @_typing.final
 class BatchWriteRequest(_message.Message):
-    """Asks for many writes."""
+    """A request to write multiple keys."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -930,15 +980,14 @@ class BatchWriteRequest(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def mutations(self) -> _containers.RepeatedCompositeFieldContainer[Global___Mutation]:
-        """What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-        of the same key take effect in no particular order.
+        """The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+        (`TOO_LARGE`). Writes to the same key are applied in no particular order.
         """
 
     @_builtins.property
     def options(self) -> _types_pb2.WriteOptions:
-        """How to write, for items that have no options of their own. A request_id given here covers the
-        whole batch: each item gets one of its own, derived from it and from the item's index, so the
-        batch may be sent again as it was.
+        """The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+        derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
         """
 
     def __init__(
@@ -957,7 +1006,7 @@ Global___BatchWriteRequest: _TypeAlias = BatchWriteRequest  # noqa: Y015
 
 @_typing.final
 class BatchWriteResponse(_message.Message):
-    """The result of one write."""
+    """The result of one write in a batch."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -967,22 +1016,22 @@ class BatchWriteResponse(_message.Message):
     DELETE_FIELD_NUMBER: _builtins.int
     UPDATE_FIELD_NUMBER: _builtins.int
     index: _builtins.int
-    """Which mutation: its position in BatchWriteRequest.mutations, from 0."""
+    """The zero-based position of the write in `BatchWriteRequest.mutations`."""
     @_builtins.property
     def status(self) -> _types_pb2.ItemStatus:
-        """Why this item failed. Unset: OK."""
+        """The error for this item. It is unset if the item succeeded."""
 
     @_builtins.property
     def put(self) -> Global___PutResponse:
-        """The answer to a put."""
+        """The result of a put."""
 
     @_builtins.property
     def delete(self) -> Global___DeleteResponse:
-        """The answer to a delete."""
+        """The result of a deletion."""
 
     @_builtins.property
     def update(self) -> Global___UpdateResponse:
-        """The answer to an update."""
+        """The result of an update."""
 
     def __init__(
         self,
@@ -1007,7 +1056,7 @@ Global___BatchWriteResponse: _TypeAlias = BatchWriteResponse  # noqa: Y015
 class PipelineRequest(_message.Message):
     """---- Pipeline -----------------------------------------------------------------------------
 
-    Some operations of a pipeline.
+    A group of operations sent on a pipeline.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -1015,8 +1064,8 @@ class PipelineRequest(_message.Message):
     OPERATIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def operations(self) -> _containers.RepeatedCompositeFieldContainer[Global___Operation]:
-        """As many as are ready: up to 1,000, the message at most 4 MiB. The server may answer in other
-        groups.
+        """The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
+        differently.
         """
 
     def __init__(
@@ -1034,7 +1083,7 @@ Global___PipelineRequest: _TypeAlias = PipelineRequest  # noqa: Y015
 
 @_typing.final
 class Operation(_message.Message):
-    """One operation of a pipeline."""
+    """One operation in a pipeline."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1046,31 +1095,31 @@ class Operation(_message.Message):
     UPDATE_FIELD_NUMBER: _builtins.int
     TIMEOUT_FIELD_NUMBER: _builtins.int
     id: _builtins.int
-    """Chosen by the client: below 2^53, and unique among those in flight on this stream."""
+    """An ID that the client chooses. It must be less than 2^53 and unique among the operations in flight on this stream."""
     @_builtins.property
     def get(self) -> Global___GetRequest:
-        """Read a key."""
+        """Reads a key."""
 
     @_builtins.property
     def put(self) -> Global___PutRequest:
-        """Store a value."""
+        """Stores a value."""
 
     @_builtins.property
     def delete(self) -> Global___DeleteRequest:
-        """Delete a key."""
+        """Deletes a key."""
 
     @_builtins.property
     def touch(self) -> Global___TouchRequest:
-        """Change when a key expires."""
+        """Changes the expiration time of a key."""
 
     @_builtins.property
     def update(self) -> Global___UpdateRequest:
-        """Change a value that merges by itself."""
+        """Updates a CRDT."""
 
     @_builtins.property
     def timeout(self) -> _duration_pb2.Duration:
-        """How long this operation may take, from its arrival. More than zero; longer than the server's
-        limit is cut to it. Default: the server's default for calls without a deadline.
+        """The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+        shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
         """
 
     def __init__(
@@ -1096,14 +1145,14 @@ Global___Operation: _TypeAlias = Operation  # noqa: Y015
 
 @_typing.final
 class PipelineResponse(_message.Message):
-    """Some results of a pipeline."""
+    """A group of results from a pipeline."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___OperationResult]:
-        """The results that are ready, in any order; one for each operation."""
+        """The results that are ready, in any order. Each operation produces one result."""
 
     def __init__(
         self,
@@ -1120,7 +1169,7 @@ Global___PipelineResponse: _TypeAlias = PipelineResponse  # noqa: Y015
 
 @_typing.final
 class OperationResult(_message.Message):
-    """The result of one operation of a pipeline."""
+    """The result of one operation in a pipeline."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1132,30 +1181,30 @@ class OperationResult(_message.Message):
     TOUCH_FIELD_NUMBER: _builtins.int
     UPDATE_FIELD_NUMBER: _builtins.int
     id: _builtins.int
-    """Which operation: its Operation.id."""
+    """The `Operation.id` of the operation."""
     @_builtins.property
     def status(self) -> _types_pb2.ItemStatus:
-        """Why the operation failed. Unset: OK."""
+        """The error for this operation. It is unset if the operation succeeded."""
 
     @_builtins.property
     def get(self) -> Global___GetResponse:
-        """The answer to a get."""
+        """The result of a get."""
 
     @_builtins.property
     def put(self) -> Global___PutResponse:
-        """The answer to a put."""
+        """The result of a put."""
 
     @_builtins.property
     def delete(self) -> Global___DeleteResponse:
-        """The answer to a delete."""
+        """The result of a deletion."""
 
     @_builtins.property
     def touch(self) -> Global___TouchResponse:
-        """The answer to a touch."""
+        """The result of a touch."""
 
     @_builtins.property
     def update(self) -> Global___UpdateResponse:
-        """The answer to an update."""
+        """The result of an update."""
 
     def __init__(
         self,
@@ -1182,7 +1231,7 @@ Global___OperationResult: _TypeAlias = OperationResult  # noqa: Y015
 class GetWriteOutcomeRequest(_message.Message):
     """---- GetWriteOutcome ----------------------------------------------------------------------
 
-    Asks what became of one write.
+    A request for the outcome of one write.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -1191,14 +1240,14 @@ class GetWriteOutcomeRequest(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     request_id: _builtins.bytes
-    """The request id that the write carried: exactly 16 bytes. Required."""
+    """The request ID of the write, exactly 16 bytes. Required."""
     @_builtins.property
     def key(self) -> _types_pb2.Key:
-        """The key that the write was for. Required."""
+        """The key of the write. Required."""
 
     @_builtins.property
     def options(self) -> _types_pb2.ReadOptions:
-        """How many replicas to ask. Only the strength matters. Default: as the bucket says."""
+        """How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings."""
 
     def __init__(
         self,
@@ -1217,7 +1266,7 @@ Global___GetWriteOutcomeRequest: _TypeAlias = GetWriteOutcomeRequest  # noqa: Y0
 
 @_typing.final
 class GetWriteOutcomeResponse(_message.Message):
-    """What became of one write."""
+    """The outcome of one write."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1230,24 +1279,22 @@ class GetWriteOutcomeResponse(_message.Message):
         OUTCOME_UNSPECIFIED: GetWriteOutcomeResponse._Outcome.ValueType  # 0
         """Never sent."""
         OUTCOME_APPLIED: GetWriteOutcomeResponse._Outcome.ValueType  # 1
-        """The write has happened."""
+        """The write was applied."""
         OUTCOME_NOT_SEEN: GetWriteOutcomeResponse._Outcome.ValueType  # 2
-        """None of the replicas asked holds the write. It was not applied, or it is on its way, or it was
-        superseded since by another write. After an answer at ALL and with no write since, it was not
-        applied.
+        """None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
+        later write. If you queried at `ALL` and the key has not been written since, the write was not applied.
         """
 
     class Outcome(_Outcome, metaclass=_OutcomeEnumTypeWrapper):
-        """What is known."""
+        """What the replicas know about a write."""
 
     OUTCOME_UNSPECIFIED: GetWriteOutcomeResponse.Outcome.ValueType  # 0
     """Never sent."""
     OUTCOME_APPLIED: GetWriteOutcomeResponse.Outcome.ValueType  # 1
-    """The write has happened."""
+    """The write was applied."""
     OUTCOME_NOT_SEEN: GetWriteOutcomeResponse.Outcome.ValueType  # 2
-    """None of the replicas asked holds the write. It was not applied, or it is on its way, or it was
-    superseded since by another write. After an answer at ALL and with no write since, it was not
-    applied.
+    """None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
+    later write. If you queried at `ALL` and the key has not been written since, the write was not applied.
     """
 
     OUTCOME_FIELD_NUMBER: _builtins.int
@@ -1256,10 +1303,10 @@ class GetWriteOutcomeResponse(_message.Message):
     outcome: Global___GetWriteOutcomeResponse.Outcome.ValueType
     """Whether the write was found."""
     context: _builtins.bytes
-    """Covers what the replicas that were asked hold. At most 4 KiB."""
+    """A context that covers the state of the queried replicas, at most 4 KiB."""
     @_builtins.property
     def dot(self) -> _types_pb2.Dot:
-        """The name of the version that the write made. Set with APPLIED."""
+        """The dot of the version that the write created. It is set with `OUTCOME_APPLIED`."""
 
     def __init__(
         self,
@@ -1280,7 +1327,7 @@ Global___GetWriteOutcomeResponse: _TypeAlias = GetWriteOutcomeResponse  # noqa: 
 class ScanRequest(_message.Message):
     """---- Scan ---------------------------------------------------------------------------------
 
-    Asks for the keys of a range.
+    A request to list the keys in a range.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -1292,32 +1339,34 @@ class ScanRequest(_message.Message):
     class _ContentEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[ScanRequest._Content.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         CONTENT_UNSPECIFIED: ScanRequest._Content.ValueType  # 0
-        """KEYS."""
+        """The same as `CONTENT_KEYS`."""
         CONTENT_KEYS: ScanRequest._Content.ValueType  # 1
-        """The key alone."""
+        """Returns only the key."""
         CONTENT_VERSIONS: ScanRequest._Content.ValueType  # 2
-        """What Get answers."""
+        """Returns the key and its state, as `Get` does."""
         CONTENT_COUNT: ScanRequest._Content.ValueType  # 3
-        """Nothing: there are no rows, only ScanResponse.progress."""
+        """Returns no rows, only the totals in `ScanResponse.progress`."""
         CONTENT_GROUPS: ScanRequest._Content.ValueType  # 4
-        """Each group that has a key with a value, once, with an empty Key.group_key. They come in no useful order. Costs a look for each group, and no
-        walk over its keys. `range` names only the bucket.
+        """Returns one row, with an empty `Key.group_key`, for each key group that contains a value. The groups are in no
+        particular order. The scan seeks to each group instead of reading all of its keys. `range` must specify only the
+        bucket.
         """
 
     class Content(_Content, metaclass=_ContentEnumTypeWrapper):
-        """What to answer of each key."""
+        """What a scan returns for each key."""
 
     CONTENT_UNSPECIFIED: ScanRequest.Content.ValueType  # 0
-    """KEYS."""
+    """The same as `CONTENT_KEYS`."""
     CONTENT_KEYS: ScanRequest.Content.ValueType  # 1
-    """The key alone."""
+    """Returns only the key."""
     CONTENT_VERSIONS: ScanRequest.Content.ValueType  # 2
-    """What Get answers."""
+    """Returns the key and its state, as `Get` does."""
     CONTENT_COUNT: ScanRequest.Content.ValueType  # 3
-    """Nothing: there are no rows, only ScanResponse.progress."""
+    """Returns no rows, only the totals in `ScanResponse.progress`."""
     CONTENT_GROUPS: ScanRequest.Content.ValueType  # 4
-    """Each group that has a key with a value, once, with an empty Key.group_key. They come in no useful order. Costs a look for each group, and no
-    walk over its keys. `range` names only the bucket.
+    """Returns one row, with an empty `Key.group_key`, for each key group that contains a value. The groups are in no
+    particular order. The scan seeks to each group instead of reading all of its keys. `range` must specify only the
+    bucket.
     """
 
     RANGE_FIELD_NUMBER: _builtins.int
@@ -1327,22 +1376,27 @@ class ScanRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _builtins.int
     REVERSE_FIELD_NUMBER: _builtins.int
     content: Global___ScanRequest.Content.ValueType
-    """What to answer of each key. Default: KEYS."""
+    """What to return for each key. Default: `CONTENT_KEYS`."""
     resume_token: _builtins.bytes
-    """Where to go on: ScanResponse.resume_token of a scan with the same range, content and direction. At most 2 KiB. Another one:
-    INVALID_ARGUMENT + RESUME_INVALID. Default: empty, from the start.
+    """The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
+    range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
+    which starts at the beginning.
     """
     limit: _builtins.int
-    """End after so many rows. Default: 0, no bound."""
+    """The maximum number of rows to return. Default: 0, which means no limit."""
     reverse: _builtins.bool
-    """Begin with the last key of the range. Only with a group in `range.group`: other keys come in no useful order. Default: false."""
+    """Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
+    ordered. Default: false.
+    """
     @_builtins.property
     def range(self) -> _types_pb2.KeyRange:
-        """Which keys. Required."""
+        """The keys to scan. Required."""
 
     @_builtins.property
     def options(self) -> _types_pb2.ReadOptions:
-        """How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says."""
+        """The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+        `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
+        """
 
     def __init__(
         self,
@@ -1364,8 +1418,9 @@ Global___ScanRequest: _TypeAlias = ScanRequest  # noqa: Y015
 
 @_typing.final
 class ScanResponse(_message.Message):
-    """Some of the keys. The stream ends with a message that has `done`, or when there were ScanRequest.limit rows. One that breaks off before, with
-    or without an error, is good as far as it came: go on with the last token.
+    """One page of a scan. The stream ends after a message with `done`, or after `ScanRequest.limit` rows. If it ends
+    earlier, with or without an error, the rows that you received are valid and you can continue from the last resume
+    token.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -1375,16 +1430,18 @@ class ScanResponse(_message.Message):
     PROGRESS_FIELD_NUMBER: _builtins.int
     DONE_FIELD_NUMBER: _builtins.int
     resume_token: _builtins.bytes
-    """Goes on behind the last row of this message. Always set, and valid as long as the cluster lives."""
+    """A token that continues the scan after the last row of this message. It is always set and stays valid for the
+    lifetime of the cluster.
+    """
     done: _builtins.bool
-    """The range is finished."""
+    """Whether the scan has reached the end of the range."""
     @_builtins.property
     def rows(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScanRow]:
-        """At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is."""
+        """The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress."""
 
     @_builtins.property
     def progress(self) -> Global___ScanProgress:
-        """What the scan has done, with all parts of it before ScanRequest.resume_token."""
+        """The progress of the whole scan, including the parts before `ScanRequest.resume_token`."""
 
     def __init__(
         self,
@@ -1404,7 +1461,7 @@ Global___ScanResponse: _TypeAlias = ScanResponse  # noqa: Y015
 
 @_typing.final
 class ScanRow(_message.Message):
-    """One key that has a value. Deleted and expired keys are no rows."""
+    """One key that has a value. Scans skip deleted and expired keys."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1416,7 +1473,7 @@ class ScanRow(_message.Message):
 
     @_builtins.property
     def result(self) -> Global___GetResponse:
-        """With CONTENT_VERSIONS: what Get answers, without a report. Else unset."""
+        """The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`."""
 
     def __init__(
         self,
@@ -1434,7 +1491,7 @@ Global___ScanRow: _TypeAlias = ScanRow  # noqa: Y015
 
 @_typing.final
 class ScanProgress(_message.Message):
-    """How far a scan is."""
+    """The progress of a scan."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1442,11 +1499,11 @@ class ScanProgress(_message.Message):
     ROWS_FIELD_NUMBER: _builtins.int
     BYTES_FIELD_NUMBER: _builtins.int
     fraction: _builtins.float
-    """How much of the bucket is done, from 0 to 1."""
+    """The fraction of the bucket that has been scanned, from 0 to 1."""
     rows: _builtins.int
-    """How many keys were found. With CONTENT_COUNT, too."""
+    """The number of keys found. It is also set with `CONTENT_COUNT`."""
     bytes: _builtins.int
-    """The bytes of these keys, and with CONTENT_VERSIONS of their values, as they are stored."""
+    """The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values."""
     def __init__(
         self,
         *,

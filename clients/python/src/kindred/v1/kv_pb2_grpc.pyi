@@ -27,11 +27,11 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class KeyValueServiceStub:
-    """Reads and writes keys. Any node serves any request: a client needs one address and this stub.
+    """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
-    Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
-    server's limit is cut to it; the server gives up a little before the client's deadline, so that the
-    detail arrives.
+    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+    exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+    client.
     """
 
     @_typing.overload
@@ -39,83 +39,91 @@ class KeyValueServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> KeyValueServiceAsyncStub: ...
     Get: _grpc.UnaryUnaryMultiCallable[_kv_pb2.GetRequest, _kv_pb2.GetResponse]
-    """Reads a key. OK also when the key is absent: absence has a context that the next write needs."""
+    """Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write."""
     Put: _grpc.UnaryUnaryMultiCallable[_kv_pb2.PutRequest, _kv_pb2.PutResponse]
-    """Stores a value. With a context it supersedes exactly what that context covers."""
+    """Stores a value. If the request has a context, the value replaces exactly the versions that the context covers."""
     Delete: _grpc.UnaryUnaryMultiCallable[_kv_pb2.DeleteRequest, _kv_pb2.DeleteResponse]
-    """Deletes a key. OK also when the key is absent. A value that raced the delete survives it."""
+    """Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+    deletion.
+    """
     Touch: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TouchRequest, _kv_pb2.TouchResponse]
-    """Changes when a key expires, and nothing else about it."""
+    """Changes the expiration time of a key without changing its value."""
     Update: _grpc.UnaryUnaryMultiCallable[_kv_pb2.UpdateRequest, _kv_pb2.UpdateResponse]
-    """Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-    changes that race leave no siblings.
+    """Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+    automatically instead of creating siblings.
     """
     BatchGet: _grpc.UnaryStreamMultiCallable[_kv_pb2.BatchGetRequest, _kv_pb2.BatchGetResponse]
-    """Reads many keys. Each item succeeds or fails alone; the results are streamed as they come, in
-    any order, one for each key, matched by index. Nothing is ever left "unprocessed".
+    """Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
+    order in which they complete. Use `index` to match results to keys.
     """
     BatchWrite: _grpc.UnaryStreamMultiCallable[_kv_pb2.BatchWriteRequest, _kv_pb2.BatchWriteResponse]
-    """Writes many keys. The items are independent (this is no transaction); the results are streamed
-    as they come, in any order, one for each mutation, matched by index.
+    """Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
+    one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
     """
     Pipeline: _grpc.StreamStreamMultiCallable[_kv_pb2.PipelineRequest, _kv_pb2.PipelineResponse]
-    """Many operations over one stream, answered in any order and matched by id: the fast path. The
-    server handles together what arrives together; a client may have thousands in flight.
+    """Runs many operations over one stream, which gives the highest throughput. The server processes operations that
+    arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
+    match results to operations.
     """
     Scan: _grpc.UnaryStreamMultiCallable[_kv_pb2.ScanRequest, _kv_pb2.ScanResponse]
-    """Finds keys: all of a bucket, or those of a range. May be broken off at any time, and resumed through any node. The keys of a group come in
-    the order of their bytes, all others in no useful order. A scan is no snapshot: what is written meanwhile may be in it or not, key by key.
+    """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
+    keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
+    snapshot: each key that is written during the scan may or may not be included.
     """
     GetWriteOutcome: _grpc.UnaryUnaryMultiCallable[_kv_pb2.GetWriteOutcomeRequest, _kv_pb2.GetWriteOutcomeResponse]
-    """Tells whether the write with a request id has happened: for use after a lost reply."""
+    """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
 
 @_typing.type_check_only
 class KeyValueServiceAsyncStub(KeyValueServiceStub):
-    """Reads and writes keys. Any node serves any request: a client needs one address and this stub.
+    """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
-    Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
-    server's limit is cut to it; the server gives up a little before the client's deadline, so that the
-    detail arrives.
+    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+    exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+    client.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     Get: _aio.UnaryUnaryMultiCallable[_kv_pb2.GetRequest, _kv_pb2.GetResponse]  # type: ignore[assignment]
-    """Reads a key. OK also when the key is absent: absence has a context that the next write needs."""
+    """Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write."""
     Put: _aio.UnaryUnaryMultiCallable[_kv_pb2.PutRequest, _kv_pb2.PutResponse]  # type: ignore[assignment]
-    """Stores a value. With a context it supersedes exactly what that context covers."""
+    """Stores a value. If the request has a context, the value replaces exactly the versions that the context covers."""
     Delete: _aio.UnaryUnaryMultiCallable[_kv_pb2.DeleteRequest, _kv_pb2.DeleteResponse]  # type: ignore[assignment]
-    """Deletes a key. OK also when the key is absent. A value that raced the delete survives it."""
+    """Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+    deletion.
+    """
     Touch: _aio.UnaryUnaryMultiCallable[_kv_pb2.TouchRequest, _kv_pb2.TouchResponse]  # type: ignore[assignment]
-    """Changes when a key expires, and nothing else about it."""
+    """Changes the expiration time of a key without changing its value."""
     Update: _aio.UnaryUnaryMultiCallable[_kv_pb2.UpdateRequest, _kv_pb2.UpdateResponse]  # type: ignore[assignment]
-    """Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-    changes that race leave no siblings.
+    """Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+    automatically instead of creating siblings.
     """
     BatchGet: _aio.UnaryStreamMultiCallable[_kv_pb2.BatchGetRequest, _kv_pb2.BatchGetResponse]  # type: ignore[assignment]
-    """Reads many keys. Each item succeeds or fails alone; the results are streamed as they come, in
-    any order, one for each key, matched by index. Nothing is ever left "unprocessed".
+    """Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
+    order in which they complete. Use `index` to match results to keys.
     """
     BatchWrite: _aio.UnaryStreamMultiCallable[_kv_pb2.BatchWriteRequest, _kv_pb2.BatchWriteResponse]  # type: ignore[assignment]
-    """Writes many keys. The items are independent (this is no transaction); the results are streamed
-    as they come, in any order, one for each mutation, matched by index.
+    """Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
+    one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
     """
     Pipeline: _aio.StreamStreamMultiCallable[_kv_pb2.PipelineRequest, _kv_pb2.PipelineResponse]  # type: ignore[assignment]
-    """Many operations over one stream, answered in any order and matched by id: the fast path. The
-    server handles together what arrives together; a client may have thousands in flight.
+    """Runs many operations over one stream, which gives the highest throughput. The server processes operations that
+    arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
+    match results to operations.
     """
     Scan: _aio.UnaryStreamMultiCallable[_kv_pb2.ScanRequest, _kv_pb2.ScanResponse]  # type: ignore[assignment]
-    """Finds keys: all of a bucket, or those of a range. May be broken off at any time, and resumed through any node. The keys of a group come in
-    the order of their bytes, all others in no useful order. A scan is no snapshot: what is written meanwhile may be in it or not, key by key.
+    """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
+    keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
+    snapshot: each key that is written during the scan may or may not be included.
     """
     GetWriteOutcome: _aio.UnaryUnaryMultiCallable[_kv_pb2.GetWriteOutcomeRequest, _kv_pb2.GetWriteOutcomeResponse]  # type: ignore[assignment]
-    """Tells whether the write with a request id has happened: for use after a lost reply."""
+    """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
 
 class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Reads and writes keys. Any node serves any request: a client needs one address and this stub.
+    """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
-    Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
-    server's limit is cut to it; the server gives up a little before the client's deadline, so that the
-    detail arrives.
+    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+    exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+    client.
     """
 
     @_abc_1.abstractmethod
@@ -124,7 +132,7 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.GetRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.GetResponse, _abc.Awaitable[_kv_pb2.GetResponse]]:
-        """Reads a key. OK also when the key is absent: absence has a context that the next write needs."""
+        """Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write."""
 
     @_abc_1.abstractmethod
     def Put(
@@ -132,7 +140,7 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.PutRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.PutResponse, _abc.Awaitable[_kv_pb2.PutResponse]]:
-        """Stores a value. With a context it supersedes exactly what that context covers."""
+        """Stores a value. If the request has a context, the value replaces exactly the versions that the context covers."""
 
     @_abc_1.abstractmethod
     def Delete(
@@ -140,7 +148,9 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.DeleteRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.DeleteResponse, _abc.Awaitable[_kv_pb2.DeleteResponse]]:
-        """Deletes a key. OK also when the key is absent. A value that raced the delete survives it."""
+        """Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+        deletion.
+        """
 
     @_abc_1.abstractmethod
     def Touch(
@@ -148,7 +158,7 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.TouchRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.TouchResponse, _abc.Awaitable[_kv_pb2.TouchResponse]]:
-        """Changes when a key expires, and nothing else about it."""
+        """Changes the expiration time of a key without changing its value."""
 
     @_abc_1.abstractmethod
     def Update(
@@ -156,8 +166,8 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.UpdateRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.UpdateResponse, _abc.Awaitable[_kv_pb2.UpdateResponse]]:
-        """Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-        changes that race leave no siblings.
+        """Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+        automatically instead of creating siblings.
         """
 
     @_abc_1.abstractmethod
@@ -166,8 +176,8 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.BatchGetRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_kv_pb2.BatchGetResponse], _abc.AsyncIterator[_kv_pb2.BatchGetResponse]]:
-        """Reads many keys. Each item succeeds or fails alone; the results are streamed as they come, in
-        any order, one for each key, matched by index. Nothing is ever left "unprocessed".
+        """Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
+        order in which they complete. Use `index` to match results to keys.
         """
 
     @_abc_1.abstractmethod
@@ -176,8 +186,8 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.BatchWriteRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_kv_pb2.BatchWriteResponse], _abc.AsyncIterator[_kv_pb2.BatchWriteResponse]]:
-        """Writes many keys. The items are independent (this is no transaction); the results are streamed
-        as they come, in any order, one for each mutation, matched by index.
+        """Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
+        one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
         """
 
     @_abc_1.abstractmethod
@@ -186,8 +196,9 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_kv_pb2.PipelineRequest],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_kv_pb2.PipelineResponse], _abc.AsyncIterator[_kv_pb2.PipelineResponse]]:
-        """Many operations over one stream, answered in any order and matched by id: the fast path. The
-        server handles together what arrives together; a client may have thousands in flight.
+        """Runs many operations over one stream, which gives the highest throughput. The server processes operations that
+        arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
+        match results to operations.
         """
 
     @_abc_1.abstractmethod
@@ -196,8 +207,9 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.ScanRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_kv_pb2.ScanResponse], _abc.AsyncIterator[_kv_pb2.ScanResponse]]:
-        """Finds keys: all of a bucket, or those of a range. May be broken off at any time, and resumed through any node. The keys of a group come in
-        the order of their bytes, all others in no useful order. A scan is no snapshot: what is written meanwhile may be in it or not, key by key.
+        """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
+        keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
+        snapshot: each key that is written during the scan may or may not be included.
         """
 
     @_abc_1.abstractmethod
@@ -206,6 +218,6 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.GetWriteOutcomeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.GetWriteOutcomeResponse, _abc.Awaitable[_kv_pb2.GetWriteOutcomeResponse]]:
-        """Tells whether the write with a request id has happened: for use after a lost reply."""
+        """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
 
 def add_KeyValueServiceServicer_to_server(servicer: KeyValueServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

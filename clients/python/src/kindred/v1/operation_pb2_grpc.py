@@ -26,8 +26,8 @@ if _version_not_supported:
 
 
 class OperationServiceStub:
-    """Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
-    last 100 of them.
+    """Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+    until it stops.
     """
 
     def __init__(self, channel):
@@ -69,49 +69,52 @@ class OperationServiceStub:
 
 
 class OperationServiceServicer:
-    """Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
-    last 100 of them.
+    """Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+    until it stops.
     """
 
     def StartRepair(self, request, context):
-        """Compares all that the answering node holds with the other replicas, and repairs what differs. One at a time, dry runs
-        included; a second one: FAILED_PRECONDITION and OPERATION_RUNNING. Every node of a cluster repairs what it holds: `kindred repair` asks all of them.
+        """Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
+        whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
+        runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def StartDelete(self, request, context):
-        """Deletes all keys of a range. Each is deleted as it was read, so what is written meanwhile stays. One at a time on a node, dry runs included; a
-        second one: FAILED_PRECONDITION and OPERATION_RUNNING.
+        """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
+        survive. A node runs one range deletion at a time, including dry runs. A second one fails with
+        `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetOperation(self, request, context):
-        """Shows one operation.
+        """Returns one operation.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListOperations(self, request, context):
-        """Shows the operations that the node remembers, newest first.
+        """Returns the operations that the node remembers, newest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CancelOperation(self, request, context):
-        """Stops an operation. What it has done stays done.
+        """Cancels an operation. Work that the operation has already done is not undone.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def WatchOperation(self, request, context):
-        """Shows an operation now, whenever it has come further, and when it ends; then the stream ends.
+        """Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
+        the operation.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -159,8 +162,8 @@ def add_OperationServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class OperationService:
-    """Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
-    last 100 of them.
+    """Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+    until it stops.
     """
 
     @staticmethod

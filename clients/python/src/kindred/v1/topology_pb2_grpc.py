@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class TopologyServiceStub:
-    """Shows the nodes of the cluster and where keys live, as the answering node sees it.
+    """Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
     """
 
     def __init__(self, channel):
@@ -58,34 +58,34 @@ class TopologyServiceStub:
 
 
 class TopologyServiceServicer:
-    """Shows the nodes of the cluster and where keys live, as the answering node sees it.
+    """Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
     """
 
     def GetTopology(self, request, context):
-        """Shows all nodes.
+        """Returns all nodes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def WatchTopology(self, request, context):
-        """Shows all nodes at once, and again whenever the answering node sees one of them change. The stream ends only with
-        the client, or with UNAVAILABLE when the node shuts down.
+        """Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
+        continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Locate(self, request, context):
-        """Tells which nodes keep a key. The key need not exist.
+        """Returns the nodes that store a key. The key doesn't have to exist.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetPlacement(self, request, context):
-        """Shows the whole table of homes of a bucket, for clients that send each key to one of its replicas themselves. Asked
-        once, and again when the topology_epoch of a report differs.
+        """Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
+        table once, and again whenever a read or write report has a different `topology_epoch`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -123,7 +123,7 @@ def add_TopologyServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class TopologyService:
-    """Shows the nodes of the cluster and where keys live, as the answering node sees it.
+    """Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
     """
 
     @staticmethod

@@ -28,10 +28,10 @@ class _ConsistencyLevel:
 class _ConsistencyLevelEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ConsistencyLevel.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     CONSISTENCY_LEVEL_UNSPECIFIED: _ConsistencyLevel.ValueType  # 0
-    """The default of the bucket: Bucket.default_read or Bucket.default_write."""
+    """Uses `Bucket.default_read` or `Bucket.default_write`."""
     CONSISTENCY_LEVEL_ANY: _ConsistencyLevel.ValueType  # 1
-    """Writes only: one replica, or one hint stored durably by another node for a replica that is away.
-    With a read: INVALID_ARGUMENT + INVALID_REQUEST.
+    """One replica, or one hint that another node has stored durably for an unavailable replica. This level is only for
+    writes. A read fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
     """
     CONSISTENCY_LEVEL_ONE: _ConsistencyLevel.ValueType  # 2
     """One replica."""
@@ -40,39 +40,41 @@ class _ConsistencyLevelEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Cons
     CONSISTENCY_LEVEL_THREE: _ConsistencyLevel.ValueType  # 4
     """Three replicas."""
     CONSISTENCY_LEVEL_QUORUM: _ConsistencyLevel.ValueType  # 5
-    """A majority: floor(N / 2) + 1 replicas. Reads at this level and above repair the replicas that
-    were behind before they answer, so that a later read never goes back.
+    """A majority: floor(N / 2) + 1 replicas. Reads at this level and above repair stale replicas before they return, so a
+    later read never returns an older state.
     """
     CONSISTENCY_LEVEL_ALL: _ConsistencyLevel.ValueType  # 6
     """All N replicas."""
     CONSISTENCY_LEVEL_LOCAL_ONE: _ConsistencyLevel.ValueType  # 7
-    """One replica in the data centre of the coordinator."""
+    """One replica in the coordinator's data center."""
     CONSISTENCY_LEVEL_LOCAL_QUORUM: _ConsistencyLevel.ValueType  # 8
-    """A majority of the replicas in the data centre of the coordinator."""
+    """A majority of the replicas in the coordinator's data center."""
     CONSISTENCY_LEVEL_EACH_QUORUM: _ConsistencyLevel.ValueType  # 9
-    """A majority of the replicas in every data centre."""
+    """A majority of the replicas in every data center."""
     CONSISTENCY_LEVEL_LINEARIZABLE: _ConsistencyLevel.ValueType  # 10
-    """The operation happens at one moment between its call and its answer. So it is with every operation in buckets with
-    CONFLICT_POLICY_LINEARIZABLE, which also take QUORUM, with the same meaning, and no other level. With other buckets: INVALID_ARGUMENT +
-    INVALID_REQUEST.
+    """The operation takes effect at one instant between its request and its response. Every operation in a linearizable
+    bucket has this guarantee. Such buckets accept only this level and `QUORUM`, which means the same there. In other
+    buckets, this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
     """
 
 class ConsistencyLevel(_ConsistencyLevel, metaclass=_ConsistencyLevelEnumTypeWrapper):
     """---- Consistency --------------------------------------------------------------------------
 
-    How many of the N replicas of a key (N = Bucket.replication) must answer before the client is
-    answered. More answers are always asked for writes: every write goes to all N.
+    How many of a key's N replicas must respond before the coordinator responds to the client. N is `Bucket.replication`.
+    A write is always sent to all N replicas, whatever its level.
 
-    A read and a write overlap in at least one replica when their numbers add up to more than N, for
-    example QUORUM and QUORUM. A level that needs more than N replicas: INVALID_ARGUMENT +
-    INVALID_REQUEST.
+    A read and a write overlap in at least one replica if their replica counts add up to more than N, as they do when
+    both use `QUORUM`. A level that requires more than N replicas fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+
+    Kindred currently treats a cluster as a single data center, so `LOCAL_ONE` is the same as `ONE`, and `LOCAL_QUORUM`
+    and `EACH_QUORUM` are the same as `QUORUM`.
     """
 
 CONSISTENCY_LEVEL_UNSPECIFIED: ConsistencyLevel.ValueType  # 0
-"""The default of the bucket: Bucket.default_read or Bucket.default_write."""
+"""Uses `Bucket.default_read` or `Bucket.default_write`."""
 CONSISTENCY_LEVEL_ANY: ConsistencyLevel.ValueType  # 1
-"""Writes only: one replica, or one hint stored durably by another node for a replica that is away.
-With a read: INVALID_ARGUMENT + INVALID_REQUEST.
+"""One replica, or one hint that another node has stored durably for an unavailable replica. This level is only for
+writes. A read fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
 """
 CONSISTENCY_LEVEL_ONE: ConsistencyLevel.ValueType  # 2
 """One replica."""
@@ -81,21 +83,21 @@ CONSISTENCY_LEVEL_TWO: ConsistencyLevel.ValueType  # 3
 CONSISTENCY_LEVEL_THREE: ConsistencyLevel.ValueType  # 4
 """Three replicas."""
 CONSISTENCY_LEVEL_QUORUM: ConsistencyLevel.ValueType  # 5
-"""A majority: floor(N / 2) + 1 replicas. Reads at this level and above repair the replicas that
-were behind before they answer, so that a later read never goes back.
+"""A majority: floor(N / 2) + 1 replicas. Reads at this level and above repair stale replicas before they return, so a
+later read never returns an older state.
 """
 CONSISTENCY_LEVEL_ALL: ConsistencyLevel.ValueType  # 6
 """All N replicas."""
 CONSISTENCY_LEVEL_LOCAL_ONE: ConsistencyLevel.ValueType  # 7
-"""One replica in the data centre of the coordinator."""
+"""One replica in the coordinator's data center."""
 CONSISTENCY_LEVEL_LOCAL_QUORUM: ConsistencyLevel.ValueType  # 8
-"""A majority of the replicas in the data centre of the coordinator."""
+"""A majority of the replicas in the coordinator's data center."""
 CONSISTENCY_LEVEL_EACH_QUORUM: ConsistencyLevel.ValueType  # 9
-"""A majority of the replicas in every data centre."""
+"""A majority of the replicas in every data center."""
 CONSISTENCY_LEVEL_LINEARIZABLE: ConsistencyLevel.ValueType  # 10
-"""The operation happens at one moment between its call and its answer. So it is with every operation in buckets with
-CONFLICT_POLICY_LINEARIZABLE, which also take QUORUM, with the same meaning, and no other level. With other buckets: INVALID_ARGUMENT +
-INVALID_REQUEST.
+"""The operation takes effect at one instant between its request and its response. Every operation in a linearizable
+bucket has this guarantee. Such buckets accept only this level and `QUORUM`, which means the same there. In other
+buckets, this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
 """
 Global___ConsistencyLevel: _TypeAlias = ConsistencyLevel  # noqa: Y015
 
@@ -106,29 +108,29 @@ class _Durability:
 class _DurabilityEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Durability.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     DURABILITY_UNSPECIFIED: _Durability.ValueType  # 0
-    """The default of the bucket: Bucket.default_durability."""
+    """Uses `Bucket.default_durability`."""
     DURABILITY_BUFFERED: _Durability.ValueType  # 1
-    """The write is in the replica's write-ahead log, perhaps only in the memory of its operating
-    system: it survives the death of the process, not that of the machine.
+    """The write is in the replica's write-ahead log, but may still be in the operating system's cache. It survives a
+    crash of the process, but not a crash of the machine.
     """
     DURABILITY_SYNC_ONE: _Durability.ValueType  # 2
-    """At least one of the acknowledging replicas has forced the write to its disk (fsync)."""
+    """At least one of the acknowledging replicas has flushed the write to disk with fsync."""
     DURABILITY_SYNC_QUORUM: _Durability.ValueType  # 3
-    """Every acknowledgement that counts toward the level comes after an fsync."""
+    """Every replica that counts toward the consistency level has flushed the write to disk with fsync."""
 
 class Durability(_Durability, metaclass=_DurabilityEnumTypeWrapper):
-    """What a replica must have done with a write before its acknowledgement counts."""
+    """How durably a replica must store a write before its acknowledgment counts."""
 
 DURABILITY_UNSPECIFIED: Durability.ValueType  # 0
-"""The default of the bucket: Bucket.default_durability."""
+"""Uses `Bucket.default_durability`."""
 DURABILITY_BUFFERED: Durability.ValueType  # 1
-"""The write is in the replica's write-ahead log, perhaps only in the memory of its operating
-system: it survives the death of the process, not that of the machine.
+"""The write is in the replica's write-ahead log, but may still be in the operating system's cache. It survives a
+crash of the process, but not a crash of the machine.
 """
 DURABILITY_SYNC_ONE: Durability.ValueType  # 2
-"""At least one of the acknowledging replicas has forced the write to its disk (fsync)."""
+"""At least one of the acknowledging replicas has flushed the write to disk with fsync."""
 DURABILITY_SYNC_QUORUM: Durability.ValueType  # 3
-"""Every acknowledgement that counts toward the level comes after an fsync."""
+"""Every replica that counts toward the consistency level has flushed the write to disk with fsync."""
 Global___Durability: _TypeAlias = Durability  # noqa: Y015
 
 class _ConflictMode:
@@ -138,29 +140,29 @@ class _ConflictMode:
 class _ConflictModeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ConflictMode.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     CONFLICT_MODE_UNSPECIFIED: _ConflictMode.ValueType  # 0
-    """RETURN_ALL."""
+    """The same as `CONFLICT_MODE_RETURN_ALL`."""
     CONFLICT_MODE_RETURN_ALL: _ConflictMode.ValueType  # 1
-    """Answer every sibling."""
+    """Returns all siblings."""
     CONFLICT_MODE_PICK_LATEST: _ConflictMode.ValueType  # 2
-    """Answer one of them: the one written last by written_at, ties decided alike on every node. The
-    context still covers all siblings, so a Put with it supersedes also those that were not shown.
+    """Returns the sibling with the latest `Version.written_at`. All nodes break ties in the same way. The context still
+    covers all siblings, so a write with that context also replaces the siblings that were not returned.
     """
     CONFLICT_MODE_FAIL: _ConflictMode.ValueType  # 3
-    """Answer no value: FAILED_PRECONDITION + CONFLICT, with the context in ErrorDetail.context."""
+    """Fails with `FAILED_PRECONDITION` (`CONFLICT`) and returns the context in `ErrorDetail.context`."""
 
 class ConflictMode(_ConflictMode, metaclass=_ConflictModeEnumTypeWrapper):
-    """What a read does when the key holds several concurrent versions."""
+    """What a read returns when the key has siblings."""
 
 CONFLICT_MODE_UNSPECIFIED: ConflictMode.ValueType  # 0
-"""RETURN_ALL."""
+"""The same as `CONFLICT_MODE_RETURN_ALL`."""
 CONFLICT_MODE_RETURN_ALL: ConflictMode.ValueType  # 1
-"""Answer every sibling."""
+"""Returns all siblings."""
 CONFLICT_MODE_PICK_LATEST: ConflictMode.ValueType  # 2
-"""Answer one of them: the one written last by written_at, ties decided alike on every node. The
-context still covers all siblings, so a Put with it supersedes also those that were not shown.
+"""Returns the sibling with the latest `Version.written_at`. All nodes break ties in the same way. The context still
+covers all siblings, so a write with that context also replaces the siblings that were not returned.
 """
 CONFLICT_MODE_FAIL: ConflictMode.ValueType  # 3
-"""Answer no value: FAILED_PRECONDITION + CONFLICT, with the context in ErrorDetail.context."""
+"""Fails with `FAILED_PRECONDITION` (`CONFLICT`) and returns the context in `ErrorDetail.context`."""
 Global___ConflictMode: _TypeAlias = ConflictMode  # noqa: Y015
 
 class _BlindWrite:
@@ -170,34 +172,32 @@ class _BlindWrite:
 class _BlindWriteEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_BlindWrite.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     BLIND_WRITE_UNSPECIFIED: _BlindWrite.ValueType  # 0
-    """The default of the bucket: Bucket.default_blind_write."""
+    """Uses `Bucket.default_blind_write`."""
     BLIND_WRITE_OVERWRITE: _BlindWrite.ValueType  # 1
-    """Supersede what the coordinating replica holds, without a round trip to the others. Two puts one
-    after the other leave one value; writes that truly raced leave both.
+    """Replaces the versions on the coordinating replica, without reading from the other replicas first. Two sequential
+    puts leave one value, and two concurrent puts leave both.
     """
     BLIND_WRITE_ADD_SIBLING: _BlindWrite.ValueType  # 2
-    """Keep everything, add one version."""
+    """Keeps all existing versions and adds the new one as a sibling."""
     BLIND_WRITE_REJECT: _BlindWrite.ValueType  # 3
-    """Refuse with FAILED_PRECONDITION + KEY_EXISTS if the coordinating replica holds a live value,
-    with the context in ErrorDetail.context. Writes that race may still both pass and become
-    siblings.
+    """Fails with `FAILED_PRECONDITION` (`KEY_EXISTS`) if the coordinating replica has a live value, and returns the
+    context in `ErrorDetail.context`. Concurrent writes can still both succeed and become siblings.
     """
 
 class BlindWrite(_BlindWrite, metaclass=_BlindWriteEnumTypeWrapper):
-    """What a write without a context does to what the key already holds."""
+    """How a write without a context treats the versions that the key already has."""
 
 BLIND_WRITE_UNSPECIFIED: BlindWrite.ValueType  # 0
-"""The default of the bucket: Bucket.default_blind_write."""
+"""Uses `Bucket.default_blind_write`."""
 BLIND_WRITE_OVERWRITE: BlindWrite.ValueType  # 1
-"""Supersede what the coordinating replica holds, without a round trip to the others. Two puts one
-after the other leave one value; writes that truly raced leave both.
+"""Replaces the versions on the coordinating replica, without reading from the other replicas first. Two sequential
+puts leave one value, and two concurrent puts leave both.
 """
 BLIND_WRITE_ADD_SIBLING: BlindWrite.ValueType  # 2
-"""Keep everything, add one version."""
+"""Keeps all existing versions and adds the new one as a sibling."""
 BLIND_WRITE_REJECT: BlindWrite.ValueType  # 3
-"""Refuse with FAILED_PRECONDITION + KEY_EXISTS if the coordinating replica holds a live value,
-with the context in ErrorDetail.context. Writes that race may still both pass and become
-siblings.
+"""Fails with `FAILED_PRECONDITION` (`KEY_EXISTS`) if the coordinating replica has a live value, and returns the
+context in `ErrorDetail.context`. Concurrent writes can still both succeed and become siblings.
 """
 Global___BlindWrite: _TypeAlias = BlindWrite  # noqa: Y015
 
@@ -208,26 +208,26 @@ class _Handoff:
 class _HandoffEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Handoff.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     HANDOFF_UNSPECIFIED: _Handoff.ValueType  # 0
-    """The default of the bucket."""
+    """Uses `Bucket.default_handoff`."""
     HANDOFF_STRICT: _Handoff.ValueType  # 1
-    """Only replicas count: what a reader at QUORUM relies on."""
+    """Only replicas count. Reads at `QUORUM` rely on this to see the write."""
     HANDOFF_SLOPPY: _Handoff.ValueType  # 2
-    """A hint that another node has stored durably counts as the replica it was meant for (Dynamo calls
-    it a sloppy quorum). Writes stay possible while most replicas are away; readers at QUORUM may miss
-    them until the hints are handed over.
+    """A hint that a fallback node has stored durably counts in place of the unavailable replica. This is known as a
+    sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss them until the hints
+    are replayed.
     """
 
 class Handoff(_Handoff, metaclass=_HandoffEnumTypeWrapper):
-    """Whether a write counts nodes that stand in for replicas that are away."""
+    """Whether fallback nodes count toward the consistency level of a write."""
 
 HANDOFF_UNSPECIFIED: Handoff.ValueType  # 0
-"""The default of the bucket."""
+"""Uses `Bucket.default_handoff`."""
 HANDOFF_STRICT: Handoff.ValueType  # 1
-"""Only replicas count: what a reader at QUORUM relies on."""
+"""Only replicas count. Reads at `QUORUM` rely on this to see the write."""
 HANDOFF_SLOPPY: Handoff.ValueType  # 2
-"""A hint that another node has stored durably counts as the replica it was meant for (Dynamo calls
-it a sloppy quorum). Writes stay possible while most replicas are away; readers at QUORUM may miss
-them until the hints are handed over.
+"""A hint that a fallback node has stored durably counts in place of the unavailable replica. This is known as a
+sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss them until the hints
+are replayed.
 """
 Global___Handoff: _TypeAlias = Handoff  # noqa: Y015
 
@@ -238,171 +238,200 @@ class _ErrorReason:
 class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReason.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     ERROR_REASON_UNSPECIFIED: _ErrorReason.ValueType  # 0
-    """Unknown, or of a later version of the server: go by the gRPC code."""
+    """The reason is unknown or was added in a later server release. Use the gRPC status code instead."""
     ERROR_REASON_NOT_ENOUGH_REPLICAS: _ErrorReason.ValueType  # 1
-    """UNAVAILABLE. Too few replicas are up for the level. Known before anything was sent: nothing was
-    written. See ErrorDetail.required and ErrorDetail.alive.
+    """Too few replicas are up to meet the consistency level. The request was not sent to any replica, so nothing was
+    written. See `ErrorDetail.required` and `ErrorDetail.alive`. Code: `UNAVAILABLE`.
     """
     ERROR_REASON_QUORUM_TIMEOUT: _ErrorReason.ValueType  # 2
-    """DEADLINE_EXCEEDED. The replicas were asked, and too few answered in time. A write may have
-    happened. See ErrorDetail.required and ErrorDetail.answered.
+    """Too few replicas responded before the deadline. A write may have been applied. See `ErrorDetail.required` and
+    `ErrorDetail.answered`. Code: `DEADLINE_EXCEEDED`.
     """
     ERROR_REASON_REPLICA_FAILURE: _ErrorReason.ValueType  # 3
-    """ABORTED. So many replicas failed that the level cannot be met any more. A write may have
-    happened. See ErrorDetail.failures.
+    """So many replicas failed that the consistency level can't be met. A write may have been applied. See
+    `ErrorDetail.failures`. Code: `ABORTED`.
     """
     ERROR_REASON_CONTEXT_NOT_REACHED: _ErrorReason.ValueType  # 4
-    """UNAVAILABLE. No replica that answered knows ReadOptions.min_context, or too few answered to know all that an Update has to see first."""
+    """None of the responding replicas has the state that `ReadOptions.min_context` requires, or too few replicas
+    responded to an update that must read the current state first. Code: `UNAVAILABLE`.
+    """
     ERROR_REASON_CONTEXT_INVALID: _ErrorReason.ValueType  # 5
-    """INVALID_ARGUMENT. A context is damaged, too long, or of another key or another cluster."""
+    """A context is corrupt, is too long, or belongs to another key or cluster. Code: `INVALID_ARGUMENT`."""
     ERROR_REASON_CONFLICT: _ErrorReason.ValueType  # 6
-    """FAILED_PRECONDITION. The key holds several versions and the caller asked for one
-    (CONFLICT_MODE_FAIL, Touch), or holds one that the context of a Touch does not cover. See
-    ErrorDetail.context.
+    """The key has siblings but the request requires a single version (`CONFLICT_MODE_FAIL` or `Touch`), or the key has a
+    version that the context of a touch doesn't cover. See `ErrorDetail.context`. Code: `FAILED_PRECONDITION`.
     """
     ERROR_REASON_TOO_MANY_SIBLINGS: _ErrorReason.ValueType  # 7
-    """FAILED_PRECONDITION. The write would add a version to a key that holds Bucket.max_siblings
-    already. Read, merge, and put with the context of ErrorDetail.context: that is never refused.
+    """The write would add a sibling to a key that already has `Bucket.max_siblings` siblings. Read the key, merge the
+    siblings, and write the result with `ErrorDetail.context`. The sibling limit never rejects such a write. Code:
+    `FAILED_PRECONDITION`.
     """
     ERROR_REASON_TYPE_MISMATCH: _ErrorReason.ValueType  # 8
-    """FAILED_PRECONDITION. A Put to a key whose value merges by itself, or an Update of a key that holds a plain value. Delete the key first.
-    See ErrorDetail.context.
+    """A put targeted a CRDT, or an update targeted a plain value. Delete the key first. See `ErrorDetail.context`. Code:
+    `FAILED_PRECONDITION`.
     """
     ERROR_REASON_REQUEST_ID_REUSED: _ErrorReason.ValueType  # 9
-    """INVALID_ARGUMENT. WriteOptions.request_id was used before for a write with another body."""
+    """`WriteOptions.request_id` was already used for a different write. Code: `INVALID_ARGUMENT`."""
     ERROR_REASON_TOO_LARGE: _ErrorReason.ValueType  # 10
-    """INVALID_ARGUMENT. Something exceeds its limit, which ErrorDetail.field names.
-    RESOURCE_EXHAUSTED if it is the stored record, with all siblings, that would exceed 8 MiB, or if a value that merges by itself would have
+    """The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. The code is
+    `RESOURCE_EXHAUSTED` instead if the stored record with all its siblings would exceed 8 MiB, or if a CRDT would have
     more members and fields than the configuration allows.
     """
     ERROR_REASON_NODE_OVERLOADED: _ErrorReason.ValueType  # 13
-    """RESOURCE_EXHAUSTED. The node has as much work as it accepts. Wait ErrorDetail.retry_after."""
+    """The node can't accept more work. Wait for `ErrorDetail.retry_after` before you retry. Code: `RESOURCE_EXHAUSTED`."""
     ERROR_REASON_DISK_FULL: _ErrorReason.ValueType  # 14
-    """RESOURCE_EXHAUSTED if nothing was written, else ABORTED. The node's disk is full; it accepts no
-    writes.
+    """The node rejects writes because its disk is full. Code: `RESOURCE_EXHAUSTED` if nothing was written, and `ABORTED`
+    otherwise.
     """
     ERROR_REASON_CONTENTION: _ErrorReason.ValueType  # 15
-    """ABORTED. Another node took the lead of a linearizable key while the write was under way. The write may have happened."""
+    """The leader of a linearizable key changed while the write was in flight. The write may have been applied. Code:
+    `ABORTED`.
+    """
     ERROR_REASON_KEY_EXISTS: _ErrorReason.ValueType  # 20
-    """FAILED_PRECONDITION. BLIND_WRITE_REJECT, and the key holds a value. See ErrorDetail.context."""
+    """The write used `BLIND_WRITE_REJECT`, and the key has a value. See `ErrorDetail.context`. Code:
+    `FAILED_PRECONDITION`.
+    """
     ERROR_REASON_INVALID_REQUEST: _ErrorReason.ValueType  # 21
-    """INVALID_ARGUMENT. Any other argument that is not allowed; ErrorDetail.field names it."""
+    """The field named in `ErrorDetail.field` is invalid, and no more specific reason applies. Code: `INVALID_ARGUMENT`."""
     ERROR_REASON_BUCKET_UNKNOWN: _ErrorReason.ValueType  # 22
-    """NOT_FOUND. The cluster's configuration has no bucket of this name."""
+    """The bucket doesn't exist. Code: `NOT_FOUND`."""
     ERROR_REASON_NODE_DRAINING: _ErrorReason.ValueType  # 23
-    """UNAVAILABLE. The node is shutting down and takes no new calls. Ask another node."""
+    """The node is shutting down and doesn't accept new calls. Use another node. Code: `UNAVAILABLE`."""
     ERROR_REASON_STORAGE_FAILED: _ErrorReason.ValueType  # 24
-    """UNAVAILABLE if nothing was written, else ABORTED. A disk operation failed, or what is stored is
-    damaged.
+    """A disk operation failed, or the stored record is corrupt. Code: `UNAVAILABLE` if nothing was written, and `ABORTED`
+    otherwise.
     """
     ERROR_REASON_RETRY_UNSAFE: _ErrorReason.ValueType  # 25
-    """ABORTED. The header `grpc-previous-rpc-attempts` says that the client's gRPC library sent this
-    write again by itself, and it has no request_id. This attempt was not carried out; the one before
-    it may have been.
+    """The `grpc-previous-rpc-attempts` header shows that the client's gRPC library automatically retried a write that has
+    no request ID. This attempt was not executed, but an earlier one may have been applied. Code: `ABORTED`.
     """
     ERROR_REASON_OPERATION_UNKNOWN: _ErrorReason.ValueType  # 26
-    """NOT_FOUND. The node remembers no operation of this id: it never had one, has forgotten it, or has been started again since."""
+    """The node has no long-running operation with this ID. The operation never existed, is too old, or started before the
+    node restarted. Code: `NOT_FOUND`.
+    """
     ERROR_REASON_OPERATION_RUNNING: _ErrorReason.ValueType  # 27
-    """FAILED_PRECONDITION. An operation of this kind runs on the node already, and only one may. Wait for it, or cancel it."""
+    """The node is already running an operation of this kind, and allows only one at a time. Wait for that operation or
+    cancel it. Code: `FAILED_PRECONDITION`.
+    """
     ERROR_REASON_NOT_READY: _ErrorReason.ValueType  # 28
-    """FAILED_PRECONDITION. Not every member of the cluster can store this yet: some are down, or have an earlier release. The message names them."""
+    """Some members can't store this kind of data yet, because they are down or run an earlier release. The error message
+    lists them. Code: `FAILED_PRECONDITION`.
+    """
     ERROR_REASON_RESUME_INVALID: _ErrorReason.ValueType  # 29
-    """INVALID_ARGUMENT. A resume token is damaged, or belongs to a request for something else or to another cluster. Begin again without one."""
+    """A resume token is corrupt, or belongs to a different request or cluster. Start again without a token. Code:
+    `INVALID_ARGUMENT`.
+    """
     ERROR_REASON_REQUEST_FORGOTTEN: _ErrorReason.ValueType  # 30
-    """ABORTED. A retried write to a linearizable key does nothing now. The key was written since, and nobody remembers whether an earlier
-    attempt was part of that. Read the key.
+    """A retried write to a linearizable key was not executed. The key has been written since, and Kindred can no longer
+    tell whether an earlier attempt was applied. Read the key to find its state. Code: `ABORTED`.
     """
     ERROR_REASON_WRITER_EXPIRED: _ErrorReason.ValueType  # 31
-    """FAILED_PRECONDITION. The counter does not know RunningTotal.writer_id: the key was deleted, or more clients count than it remembers. This
-    attempt did nothing. ABORTED for a retry, because an earlier attempt may have counted before. Ask for a new writer_id.
+    """The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
+    than it can remember. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`, or
+    `ABORTED` for a retry, because an earlier attempt may have been counted.
     """
 
 class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
     """---- Errors -------------------------------------------------------------------------------
 
-    Why a call failed. The gRPC code says what class of failure it is, the reason says which one.
-    Where another attempt of the same write may have been applied (the client's gRPC library sent it
-    again by itself), what is said to be NOT_APPLIED here is UNKNOWN, and the code ABORTED.
+    The specific cause of a failure. The gRPC status code gives only the class of the failure.
+
+    If the client's gRPC library retried a write automatically, an earlier attempt may have been applied. A failure that
+    would otherwise have the outcome `NOT_APPLIED` then has the outcome `UNKNOWN` and the code `ABORTED`.
     """
 
 ERROR_REASON_UNSPECIFIED: ErrorReason.ValueType  # 0
-"""Unknown, or of a later version of the server: go by the gRPC code."""
+"""The reason is unknown or was added in a later server release. Use the gRPC status code instead."""
 ERROR_REASON_NOT_ENOUGH_REPLICAS: ErrorReason.ValueType  # 1
-"""UNAVAILABLE. Too few replicas are up for the level. Known before anything was sent: nothing was
-written. See ErrorDetail.required and ErrorDetail.alive.
+"""Too few replicas are up to meet the consistency level. The request was not sent to any replica, so nothing was
+written. See `ErrorDetail.required` and `ErrorDetail.alive`. Code: `UNAVAILABLE`.
 """
 ERROR_REASON_QUORUM_TIMEOUT: ErrorReason.ValueType  # 2
-"""DEADLINE_EXCEEDED. The replicas were asked, and too few answered in time. A write may have
-happened. See ErrorDetail.required and ErrorDetail.answered.
+"""Too few replicas responded before the deadline. A write may have been applied. See `ErrorDetail.required` and
+`ErrorDetail.answered`. Code: `DEADLINE_EXCEEDED`.
 """
 ERROR_REASON_REPLICA_FAILURE: ErrorReason.ValueType  # 3
-"""ABORTED. So many replicas failed that the level cannot be met any more. A write may have
-happened. See ErrorDetail.failures.
+"""So many replicas failed that the consistency level can't be met. A write may have been applied. See
+`ErrorDetail.failures`. Code: `ABORTED`.
 """
 ERROR_REASON_CONTEXT_NOT_REACHED: ErrorReason.ValueType  # 4
-"""UNAVAILABLE. No replica that answered knows ReadOptions.min_context, or too few answered to know all that an Update has to see first."""
+"""None of the responding replicas has the state that `ReadOptions.min_context` requires, or too few replicas
+responded to an update that must read the current state first. Code: `UNAVAILABLE`.
+"""
 ERROR_REASON_CONTEXT_INVALID: ErrorReason.ValueType  # 5
-"""INVALID_ARGUMENT. A context is damaged, too long, or of another key or another cluster."""
+"""A context is corrupt, is too long, or belongs to another key or cluster. Code: `INVALID_ARGUMENT`."""
 ERROR_REASON_CONFLICT: ErrorReason.ValueType  # 6
-"""FAILED_PRECONDITION. The key holds several versions and the caller asked for one
-(CONFLICT_MODE_FAIL, Touch), or holds one that the context of a Touch does not cover. See
-ErrorDetail.context.
+"""The key has siblings but the request requires a single version (`CONFLICT_MODE_FAIL` or `Touch`), or the key has a
+version that the context of a touch doesn't cover. See `ErrorDetail.context`. Code: `FAILED_PRECONDITION`.
 """
 ERROR_REASON_TOO_MANY_SIBLINGS: ErrorReason.ValueType  # 7
-"""FAILED_PRECONDITION. The write would add a version to a key that holds Bucket.max_siblings
-already. Read, merge, and put with the context of ErrorDetail.context: that is never refused.
+"""The write would add a sibling to a key that already has `Bucket.max_siblings` siblings. Read the key, merge the
+siblings, and write the result with `ErrorDetail.context`. The sibling limit never rejects such a write. Code:
+`FAILED_PRECONDITION`.
 """
 ERROR_REASON_TYPE_MISMATCH: ErrorReason.ValueType  # 8
-"""FAILED_PRECONDITION. A Put to a key whose value merges by itself, or an Update of a key that holds a plain value. Delete the key first.
-See ErrorDetail.context.
+"""A put targeted a CRDT, or an update targeted a plain value. Delete the key first. See `ErrorDetail.context`. Code:
+`FAILED_PRECONDITION`.
 """
 ERROR_REASON_REQUEST_ID_REUSED: ErrorReason.ValueType  # 9
-"""INVALID_ARGUMENT. WriteOptions.request_id was used before for a write with another body."""
+"""`WriteOptions.request_id` was already used for a different write. Code: `INVALID_ARGUMENT`."""
 ERROR_REASON_TOO_LARGE: ErrorReason.ValueType  # 10
-"""INVALID_ARGUMENT. Something exceeds its limit, which ErrorDetail.field names.
-RESOURCE_EXHAUSTED if it is the stored record, with all siblings, that would exceed 8 MiB, or if a value that merges by itself would have
+"""The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. The code is
+`RESOURCE_EXHAUSTED` instead if the stored record with all its siblings would exceed 8 MiB, or if a CRDT would have
 more members and fields than the configuration allows.
 """
 ERROR_REASON_NODE_OVERLOADED: ErrorReason.ValueType  # 13
-"""RESOURCE_EXHAUSTED. The node has as much work as it accepts. Wait ErrorDetail.retry_after."""
+"""The node can't accept more work. Wait for `ErrorDetail.retry_after` before you retry. Code: `RESOURCE_EXHAUSTED`."""
 ERROR_REASON_DISK_FULL: ErrorReason.ValueType  # 14
-"""RESOURCE_EXHAUSTED if nothing was written, else ABORTED. The node's disk is full; it accepts no
-writes.
+"""The node rejects writes because its disk is full. Code: `RESOURCE_EXHAUSTED` if nothing was written, and `ABORTED`
+otherwise.
 """
 ERROR_REASON_CONTENTION: ErrorReason.ValueType  # 15
-"""ABORTED. Another node took the lead of a linearizable key while the write was under way. The write may have happened."""
+"""The leader of a linearizable key changed while the write was in flight. The write may have been applied. Code:
+`ABORTED`.
+"""
 ERROR_REASON_KEY_EXISTS: ErrorReason.ValueType  # 20
-"""FAILED_PRECONDITION. BLIND_WRITE_REJECT, and the key holds a value. See ErrorDetail.context."""
+"""The write used `BLIND_WRITE_REJECT`, and the key has a value. See `ErrorDetail.context`. Code:
+`FAILED_PRECONDITION`.
+"""
 ERROR_REASON_INVALID_REQUEST: ErrorReason.ValueType  # 21
-"""INVALID_ARGUMENT. Any other argument that is not allowed; ErrorDetail.field names it."""
+"""The field named in `ErrorDetail.field` is invalid, and no more specific reason applies. Code: `INVALID_ARGUMENT`."""
 ERROR_REASON_BUCKET_UNKNOWN: ErrorReason.ValueType  # 22
-"""NOT_FOUND. The cluster's configuration has no bucket of this name."""
+"""The bucket doesn't exist. Code: `NOT_FOUND`."""
 ERROR_REASON_NODE_DRAINING: ErrorReason.ValueType  # 23
-"""UNAVAILABLE. The node is shutting down and takes no new calls. Ask another node."""
+"""The node is shutting down and doesn't accept new calls. Use another node. Code: `UNAVAILABLE`."""
 ERROR_REASON_STORAGE_FAILED: ErrorReason.ValueType  # 24
-"""UNAVAILABLE if nothing was written, else ABORTED. A disk operation failed, or what is stored is
-damaged.
+"""A disk operation failed, or the stored record is corrupt. Code: `UNAVAILABLE` if nothing was written, and `ABORTED`
+otherwise.
 """
 ERROR_REASON_RETRY_UNSAFE: ErrorReason.ValueType  # 25
-"""ABORTED. The header `grpc-previous-rpc-attempts` says that the client's gRPC library sent this
-write again by itself, and it has no request_id. This attempt was not carried out; the one before
-it may have been.
+"""The `grpc-previous-rpc-attempts` header shows that the client's gRPC library automatically retried a write that has
+no request ID. This attempt was not executed, but an earlier one may have been applied. Code: `ABORTED`.
 """
 ERROR_REASON_OPERATION_UNKNOWN: ErrorReason.ValueType  # 26
-"""NOT_FOUND. The node remembers no operation of this id: it never had one, has forgotten it, or has been started again since."""
+"""The node has no long-running operation with this ID. The operation never existed, is too old, or started before the
+node restarted. Code: `NOT_FOUND`.
+"""
 ERROR_REASON_OPERATION_RUNNING: ErrorReason.ValueType  # 27
-"""FAILED_PRECONDITION. An operation of this kind runs on the node already, and only one may. Wait for it, or cancel it."""
+"""The node is already running an operation of this kind, and allows only one at a time. Wait for that operation or
+cancel it. Code: `FAILED_PRECONDITION`.
+"""
 ERROR_REASON_NOT_READY: ErrorReason.ValueType  # 28
-"""FAILED_PRECONDITION. Not every member of the cluster can store this yet: some are down, or have an earlier release. The message names them."""
+"""Some members can't store this kind of data yet, because they are down or run an earlier release. The error message
+lists them. Code: `FAILED_PRECONDITION`.
+"""
 ERROR_REASON_RESUME_INVALID: ErrorReason.ValueType  # 29
-"""INVALID_ARGUMENT. A resume token is damaged, or belongs to a request for something else or to another cluster. Begin again without one."""
+"""A resume token is corrupt, or belongs to a different request or cluster. Start again without a token. Code:
+`INVALID_ARGUMENT`.
+"""
 ERROR_REASON_REQUEST_FORGOTTEN: ErrorReason.ValueType  # 30
-"""ABORTED. A retried write to a linearizable key does nothing now. The key was written since, and nobody remembers whether an earlier
-attempt was part of that. Read the key.
+"""A retried write to a linearizable key was not executed. The key has been written since, and Kindred can no longer
+tell whether an earlier attempt was applied. Read the key to find its state. Code: `ABORTED`.
 """
 ERROR_REASON_WRITER_EXPIRED: ErrorReason.ValueType  # 31
-"""FAILED_PRECONDITION. The counter does not know RunningTotal.writer_id: the key was deleted, or more clients count than it remembers. This
-attempt did nothing. ABORTED for a retry, because an earlier attempt may have counted before. Ask for a new writer_id.
+"""The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
+than it can remember. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`, or
+`ABORTED` for a retry, because an earlier attempt may have been counted.
 """
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015
 
@@ -415,22 +444,22 @@ class _WriteOutcomeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_WriteOut
     WRITE_OUTCOME_UNSPECIFIED: _WriteOutcome.ValueType  # 0
     """The call was not a write."""
     WRITE_OUTCOME_NOT_APPLIED: _WriteOutcome.ValueType  # 1
-    """The write did not happen and will never become visible."""
+    """The write was not applied and will never become visible."""
     WRITE_OUTCOME_UNKNOWN: _WriteOutcome.ValueType  # 2
-    """Some replica may hold the write, and repair may make it visible later. Ask GetWriteOutcome, or
-    send it again with the same request id.
+    """A replica may have stored the write, and repair may make it visible later. Call `GetWriteOutcome`, or retry with
+    the same request ID.
     """
 
 class WriteOutcome(_WriteOutcome, metaclass=_WriteOutcomeEnumTypeWrapper):
-    """What a failed call means for the write it asked for."""
+    """Whether a failed write was applied."""
 
 WRITE_OUTCOME_UNSPECIFIED: WriteOutcome.ValueType  # 0
 """The call was not a write."""
 WRITE_OUTCOME_NOT_APPLIED: WriteOutcome.ValueType  # 1
-"""The write did not happen and will never become visible."""
+"""The write was not applied and will never become visible."""
 WRITE_OUTCOME_UNKNOWN: WriteOutcome.ValueType  # 2
-"""Some replica may hold the write, and repair may make it visible later. Ask GetWriteOutcome, or
-send it again with the same request id.
+"""A replica may have stored the write, and repair may make it visible later. Call `GetWriteOutcome`, or retry with
+the same request ID.
 """
 Global___WriteOutcome: _TypeAlias = WriteOutcome  # noqa: Y015
 
@@ -438,7 +467,7 @@ Global___WriteOutcome: _TypeAlias = WriteOutcome  # noqa: Y015
 class Key(_message.Message):
     """---- Addressing ---------------------------------------------------------------------------
 
-    Names one record: a key inside a bucket, or a key inside a group inside a bucket.
+    The address of one record: a key in a bucket, or a key in a key group in a bucket.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -448,18 +477,21 @@ class Key(_message.Message):
     GROUP_FIELD_NUMBER: _builtins.int
     GROUP_KEY_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
-    """The bucket: 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. Empty means the bucket "default".
-    A bucket that the cluster's configuration does not name: NOT_FOUND + BUCKET_UNKNOWN.
+    """The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
+    with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
     """
     key: _builtins.bytes
-    """The key inside the bucket: 1 to 1,024 bytes, any content, compared byte by byte. Empty if the key has a group."""
+    """The key within the bucket: 1 to 1,024 arbitrary bytes, compared byte by byte. It must be empty if `group` is set."""
     group: _builtins.bytes
-    """Keys of one group live on the same replicas, in the order of their bytes: 1 to 255 bytes. Unset or empty: no group. The first write to a
-    group needs all members on a release that knows groups (FAILED_PRECONDITION + NOT_READY), and then there is no way back to an earlier one.
+    """The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+    unset or empty, the key has no group.
+
+    The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
+    supports groups. After that write, you can't downgrade to an earlier release.
     """
     group_key: _builtins.bytes
-    """The key inside the group: 1 byte at least, and together with `group` at most 1,023. Set if and only if `group` is. The same `group_key`
-    in another group is another record.
+    """The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
+    bytes together with `group`. The same `group_key` in another group is a different record.
     """
     def __init__(
         self,
@@ -486,7 +518,7 @@ Global___Key: _TypeAlias = Key  # noqa: Y015
 
 @_typing.final
 class KeyRange(_message.Message):
-    """Some keys of one bucket: all that meet every bound that is set."""
+    """A set of keys in one bucket. A key is in the range if it satisfies every bound that is set."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -496,17 +528,18 @@ class KeyRange(_message.Message):
     START_FIELD_NUMBER: _builtins.int
     END_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
-    """The bucket. Empty: "default"."""
+    """The name of the bucket. Default: the bucket `default`."""
     group: _builtins.bytes
-    """Only the keys of this group, and the bounds below are about Key.group_key: at most 255 bytes. Set and empty: only keys without a group. Unset:
-    all keys of the bucket, but with any bound below only those without a group.
+    """Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
+    `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
+    has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
     """
     prefix: _builtins.bytes
-    """Only keys that begin with these bytes: at most 1,024. Default: empty, all."""
+    """Limits the range to keys with this prefix, at most 1,024 bytes. Default: empty, which matches all keys."""
     start: _builtins.bytes
-    """Only this key and those after it, byte by byte: at most 1,024 bytes. Default: empty, from the first."""
+    """The inclusive lower bound in byte order, at most 1,024 bytes. Default: empty, which means no lower bound."""
     end: _builtins.bytes
-    """Only keys before this one: at most 1,024 bytes. Default: empty, to the last."""
+    """The exclusive upper bound in byte order, at most 1,024 bytes. Default: empty, which means no upper bound."""
     def __init__(
         self,
         *,
@@ -530,7 +563,7 @@ Global___KeyRange: _TypeAlias = KeyRange  # noqa: Y015
 class Value(_message.Message):
     """---- Values and versions ------------------------------------------------------------------
 
-    What a client stores under a key.
+    The data that a client stores under a key.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -559,17 +592,17 @@ class Value(_message.Message):
     CONTENT_TYPE_FIELD_NUMBER: _builtins.int
     METADATA_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
-    """The content, any bytes, empty allowed; at most Bucket.max_value_bytes (1 MiB unless the bucket
-    says less). Longer: INVALID_ARGUMENT + TOO_LARGE.
+    """The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
+    bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
     """
     content_type: _builtins.str
-    """What the content is, for example "application/json". Kept and returned, never interpreted.
-    At most 255 bytes of UTF-8; counts toward the limit of `metadata`. Default: empty.
+    """The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
+    It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
     """
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Small facts about the value, kept and returned, never interpreted. Names, values and
-        `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+        """Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+        `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
         """
 
     def __init__(
@@ -589,7 +622,7 @@ Global___Value: _TypeAlias = Value  # noqa: Y015
 
 @_typing.final
 class Dot(_message.Message):
-    """The name of one write, given by the replica that coordinated it. Never used for another write."""
+    """The unique identifier of one write, assigned by the coordinating replica. A dot is never reused."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -597,13 +630,15 @@ class Dot(_message.Message):
     EPOCH_FIELD_NUMBER: _builtins.int
     COUNTER_FIELD_NUMBER: _builtins.int
     replica: _builtins.int
-    """The random id of the replica's data store: 1 to 2^53 - 1. A store that was emptied, restored or
-    replaced gets a new id.
+    """The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
+    ID.
     """
     epoch: _builtins.int
-    """Renewed whenever the replica cannot prove that it remembers what it wrote under this key."""
+    """The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
+    writes to this key.
+    """
     counter: _builtins.int
-    """Counts the writes of one (key, replica, epoch) without gaps, from 1."""
+    """The sequence number of the write for this key, replica and epoch. It starts at 1 and has no gaps."""
     def __init__(
         self,
         *,
@@ -621,11 +656,10 @@ Global___Dot: _TypeAlias = Dot  # noqa: Y015
 
 @_typing.final
 class VectorClock(_message.Message):
-    """Which writes somebody has seen: a set of dots without gaps.
+    """A summary of the writes that have been seen, as a set of dots without gaps.
 
-    Clock a descends clock b if and only if every entry of b is covered by an entry of a. A version
-    has superseded another if its clock covers the other's dot; two versions are concurrent if neither
-    clock covers the dot of the other.
+    Clock A descends from clock B if and only if every entry of B is covered by an entry of A. A version replaces another
+    version if its clock covers the other's dot. Two versions are concurrent if neither clock covers the other's dot.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -633,8 +667,8 @@ class VectorClock(_message.Message):
     ENTRIES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___Dot]:
-        """Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-        the counters 1 to n.
+        """The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+        counters 1 to n.
         """
 
     def __init__(
@@ -652,7 +686,7 @@ Global___VectorClock: _TypeAlias = VectorClock  # noqa: Y015
 
 @_typing.final
 class Version(_message.Message):
-    """One of the concurrent versions ("siblings") of a key."""
+    """One version of a key. Concurrent versions are called siblings."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -665,38 +699,41 @@ class Version(_message.Message):
     EXPIRE_TIME_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def value(self) -> Global___Value:
-        """The value that was put."""
+        """A value that was stored with `Put`."""
 
     @_builtins.property
     def deleted(self) -> Global___Deletion:
-        """The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-        other; it is not dropped in silence: Get shows it beside the values that survived it.
+        """A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+        returns it along with the surviving values.
         """
 
     @_builtins.property
     def merged(self) -> Global___MergedValue:
-        """What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`."""
+        """A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+        that version has no `dot` or `clock`.
+        """
 
     @_builtins.property
     def dot(self) -> Global___Dot:
-        """The name of the write that made this version."""
+        """The dot of the write that created this version."""
 
     @_builtins.property
     def clock(self) -> Global___VectorClock:
-        """What the writer had seen: its context, without this write. Version x came before y if and only if
-        y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+        """The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+        only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
         """
 
     @_builtins.property
     def written_at(self) -> _timestamp_pb2.Timestamp:
-        """When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-        For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+        """When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+        precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+        order of two versions.
         """
 
     @_builtins.property
     def expire_time(self) -> _timestamp_pb2.Timestamp:
-        """When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-        never.
+        """The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+        expires.
         """
 
     def __init__(
@@ -722,7 +759,7 @@ Global___Version: _TypeAlias = Version  # noqa: Y015
 
 @_typing.final
 class Deletion(_message.Message):
-    """Marks a version as a delete. Has no content: a delete carries nothing but its dot and clock."""
+    """Marks a version as a deletion. The message is empty, because a deletion has only a dot and a clock."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -739,10 +776,10 @@ Global___Deletion: _TypeAlias = Deletion  # noqa: Y015
 
 @_typing.final
 class MergedValue(_message.Message):
-    """---- Values that merge by themselves ------------------------------------------------------
+    """---- CRDTs --------------------------------------------------------------------------------
 
-    A value that merges by itself, under the names that its types have in Change. Usually one is set. There are several where changes of
-    several types were made under one name.
+    The value of a CRDT. Each type appears under the name that it has in `Change`. Usually one field is set, but several
+    are set if changes of different types were made to the same path.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -778,30 +815,30 @@ class MergedValue(_message.Message):
     SET_FIELD_NUMBER: _builtins.int
     ONCE_SET_FIELD_NUMBER: _builtins.int
     count: _builtins.int
-    """A counter: what was added, less what was subtracted. -2^63 to 2^63 - 1, and stays at these limits."""
+    """A counter: the sum of all increments and decrements. It saturates at -2^63 and 2^63 - 1."""
     count_up: _builtins.int
-    """A counter that only counts up. At most 2^63 - 1."""
+    """A grow-only counter, at most 2^63 - 1."""
     at_least: _builtins.int
-    """A maximum: the largest number that anybody gave."""
+    """A maximum: the largest number that any client has written."""
     at_most: _builtins.int
-    """A minimum: the smallest number that anybody gave."""
+    """A minimum: the smallest number that any client has written."""
     flag: _builtins.bool
     """A flag."""
     @_builtins.property
     def fields(self) -> _containers.MessageMap[_builtins.str, Global___MergedValue]:
-        """The fields below this one, by name."""
+        """The nested fields of a map, by name."""
 
     @_builtins.property
     def assign(self) -> Global___Value:
-        """A register: the value that was assigned last."""
+        """A register: the most recently assigned value."""
 
     @_builtins.property
     def set(self) -> Global___Members:
-        """A set, whose members can be added and removed again."""
+        """A set whose members can be added and removed any number of times."""
 
     @_builtins.property
     def once_set(self) -> Global___Members:
-        """A set to which a removed member never returns."""
+        """A set in which a removed member can never be added again."""
 
     def __init__(
         self,
@@ -845,14 +882,14 @@ Global___MergedValue: _TypeAlias = MergedValue  # noqa: Y015
 
 @_typing.final
 class Members(_message.Message):
-    """What is in a set."""
+    """The contents of a set."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     MEMBERS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def members(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """Each of them once, sorted by their bytes."""
+        """The distinct members, in byte order."""
 
     def __init__(
         self,
@@ -869,7 +906,7 @@ Global___Members: _TypeAlias = Members  # noqa: Y015
 
 @_typing.final
 class ReadOptions(_message.Message):
-    """How a read is carried out. Every field may be left out; unset means the defaults of the bucket."""
+    """Options for a read. All fields are optional, and unset fields use the bucket's defaults."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -880,24 +917,26 @@ class ReadOptions(_message.Message):
     OMIT_DATA_FIELD_NUMBER: _builtins.int
     FALLBACK_FIELD_NUMBER: _builtins.int
     consistency: Global___ConsistencyLevel.ValueType
-    """A named level. UNSPECIFIED: Bucket.default_read."""
+    """A named consistency level. If it is unspecified, the read uses `Bucket.default_read`."""
     replicas: _builtins.int
-    """An explicit number R of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST."""
+    """An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+    (`INVALID_REQUEST`).
+    """
     min_context: _builtins.bytes
-    """A context of this key from an earlier answer (at most 4 KiB): the answer must causally include
-    it. This gives read-your-writes and monotonic reads at any level, without clocks. The server
-    asks more replicas until it holds that state, or fails with UNAVAILABLE + CONTEXT_NOT_REACHED;
-    it never answers an older state. Default: empty, no such demand.
+    """A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
+    covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
+    The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
+    never returns an older state. Default: empty, which sets no requirement.
     """
     on_conflict: Global___ConflictMode.ValueType
-    """What to do when the key holds several versions. Default: RETURN_ALL."""
+    """What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`."""
     omit_data: _builtins.bool
-    """Leave Value.data out of the answer: only versions, context and report. Default: false."""
+    """Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false."""
     @_builtins.property
     def fallback(self) -> _containers.RepeatedScalarFieldContainer[Global___ConsistencyLevel.ValueType]:
-        """Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-        time; at most 9, none stronger than the one before. The level that was used is in
-        ReadReport.achieved. Default: empty, never weaken.
+        """Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+        levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+        Default: empty, which never weakens the level.
         """
 
     def __init__(
@@ -922,7 +961,7 @@ Global___ReadOptions: _TypeAlias = ReadOptions  # noqa: Y015
 
 @_typing.final
 class WriteOptions(_message.Message):
-    """How a write is carried out. Every field may be left out; unset means the defaults of the bucket."""
+    """Options for a write. All fields are optional, and unset fields use the bucket's defaults."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -933,23 +972,26 @@ class WriteOptions(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     RETRY_FIELD_NUMBER: _builtins.int
     consistency: Global___ConsistencyLevel.ValueType
-    """A named level. UNSPECIFIED: Bucket.default_write."""
+    """A named consistency level. If it is unspecified, the write uses `Bucket.default_write`."""
     replicas: _builtins.int
-    """An explicit number W of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST."""
+    """An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+    (`INVALID_REQUEST`).
+    """
     handoff: Global___Handoff.ValueType
-    """Whether nodes that stand in for absent replicas count. Default: Bucket.default_handoff."""
+    """Whether fallback nodes count toward the consistency level. Default: `Bucket.default_handoff`."""
     durability: Global___Durability.ValueType
-    """When an acknowledgement counts. Default: Bucket.default_durability."""
+    """How durably the replicas must store the write. Default: `Bucket.default_durability`."""
     request_id: _builtins.bytes
-    """Exactly 16 bytes, random, chosen by the client: the same for every retry of one logical write. A
-    write with a request id counts once, however often and through whichever nodes it is sent, for
-    as long as the version it made is held (and a short while after). The same id with another body:
-    INVALID_ARGUMENT + REQUEST_ID_REUSED. Default: empty, and a retry may count twice.
+    """A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
+    counts only once, no matter how often or through which nodes you send it, for as long as the version that it
+    created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
+    (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
     """
     retry: _builtins.bool
-    """Says that this write may have been sent before, with the same request_id. Updates need it (see UpdateRequest.options), and all writes to
-    linearizable buckets: they remember the last 32 requests of a key, and say so when an older one can no longer be told from a new one
-    (REQUEST_FORGOTTEN). Default: false.
+    """Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
+    update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
+    32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
+    (`REQUEST_FORGOTTEN`). Default: false.
     """
     def __init__(
         self,
@@ -978,9 +1020,9 @@ Global___WriteOptions: _TypeAlias = WriteOptions  # noqa: Y015
 
 @_typing.final
 class ReadReport(_message.Message):
-    """---- What happened ------------------------------------------------------------------------
+    """---- Reports ------------------------------------------------------------------------------
 
-    How a read came to its answer.
+    Details of how a read was served.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -993,21 +1035,21 @@ class ReadReport(_message.Message):
     COORDINATOR_FIELD_NUMBER: _builtins.int
     TOPOLOGY_EPOCH_FIELD_NUMBER: _builtins.int
     achieved: Global___ConsistencyLevel.ValueType
-    """The level that was met: the one requested or the bucket's default, or one of
-    ReadOptions.fallback. UNSPECIFIED if an explicit number of replicas was requested.
+    """The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
+    is unspecified if the request gave an explicit number of replicas.
     """
     replicas_asked: _builtins.int
-    """How many replicas were asked."""
+    """The number of replicas that were queried."""
     replicas_answered: _builtins.int
-    """How many of these had answered when the client was answered."""
+    """The number of replicas that had responded when the coordinator returned the result."""
     replicas_agreed: _builtins.int
-    """How many of these held the state that was answered already."""
+    """The number of responding replicas that already had the returned state."""
     repair_started: _builtins.bool
-    """Whether replicas that were behind are being, or have been, brought up to date."""
+    """Whether the read started or completed a read repair of stale replicas."""
     coordinator: _builtins.str
-    """The id of the node that coordinated the read."""
+    """The ID of the node that coordinated the read."""
     topology_epoch: _builtins.int
-    """The version of the cluster layout that decided which replicas were asked."""
+    """The map version that determined which replicas were queried."""
     def __init__(
         self,
         *,
@@ -1029,7 +1071,7 @@ Global___ReadReport: _TypeAlias = ReadReport  # noqa: Y015
 
 @_typing.final
 class WriteReport(_message.Message):
-    """How far a write had come when the client was answered. It goes on to all N replicas afterwards."""
+    """How far a write had been replicated when the server responded. Replication to all N replicas continues afterward."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1041,23 +1083,25 @@ class WriteReport(_message.Message):
     COORDINATOR_FIELD_NUMBER: _builtins.int
     TOPOLOGY_EPOCH_FIELD_NUMBER: _builtins.int
     achieved: Global___ConsistencyLevel.ValueType
-    """The level that was met: the one requested or the bucket's default. UNSPECIFIED if an explicit
-    number of replicas was requested.
+    """The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
+    gave an explicit number of replicas.
     """
     acked: _builtins.int
-    """How many replicas of the key had acknowledged."""
+    """The number of replicas that had acknowledged the write."""
     hinted: _builtins.int
-    """How many hints were stored durably for replicas that are away. They count at ANY and with
-    HANDOFF_SLOPPY only.
+    """The number of hints that were stored durably for unavailable replicas. Hints count toward the consistency level
+    only at `ANY` or with `HANDOFF_SLOPPY`.
     """
     synced: _builtins.int
-    """How many of `acked` came after an fsync."""
+    """The number of acknowledging replicas that had flushed the write to disk with fsync."""
     replayed: _builtins.bool
-    """The request id was known already: this is the answer of the earlier write, nothing new was made."""
+    """Whether the server recognized the request ID. If so, the response describes the earlier write, and no new version
+    was created.
+    """
     coordinator: _builtins.str
-    """The id of the node that coordinated the write."""
+    """The ID of the node that coordinated the write."""
     topology_epoch: _builtins.int
-    """The version of the cluster layout that decided which replicas were written."""
+    """The map version that determined which replicas were written."""
     def __init__(
         self,
         *,
@@ -1079,8 +1123,8 @@ Global___WriteReport: _TypeAlias = WriteReport  # noqa: Y015
 
 @_typing.final
 class ErrorDetail(_message.Message):
-    """What is known about a failure. Packed into google.rpc.Status.details (trailer
-    `grpc-status-details-bin`) of every call that fails, and into ItemStatus.detail.
+    """Structured information about a failure. A failed call carries it in `google.rpc.Status.details`, in the
+    `grpc-status-details-bin` trailer. A failed item of a batch or a pipeline carries it in `ItemStatus.detail`.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -1097,39 +1141,39 @@ class ErrorDetail(_message.Message):
     CONTEXT_FIELD_NUMBER: _builtins.int
     FIELD_FIELD_NUMBER: _builtins.int
     reason: Global___ErrorReason.ValueType
-    """Why the call failed."""
+    """The cause of the failure."""
     write_outcome: Global___WriteOutcome.ValueType
-    """What became of the write. UNSPECIFIED for reads."""
+    """Whether the write was applied. It is unspecified for reads."""
     safe_to_retry: _builtins.bool
-    """Whether the same message may be sent again without a second effect: always for reads and for
-    writes that were not applied; for writes of unknown outcome only if they have a request_id.
+    """Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
+    were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
     """
     required: _builtins.int
-    """How many replicas the level needs. 0: does not apply."""
+    """The number of replicas that the consistency level requires, or 0 if not applicable."""
     alive: _builtins.int
-    """How many replicas of the key were up, as the coordinator saw it."""
+    """The number of the key's replicas that the coordinator considered up."""
     answered: _builtins.int
-    """How many replicas had answered (reads) or acknowledged (writes)."""
+    """The number of replicas that had responded to the read or acknowledged the write."""
     topology_epoch: _builtins.int
-    """The version of the cluster layout the coordinator used. 0: does not apply."""
+    """The map version that the coordinator used, or 0 if not applicable."""
     context: _builtins.bytes
-    """With TOO_MANY_SIBLINGS, CONFLICT and KEY_EXISTS: the context of what is stored, so that the
-    client can resolve with a Put without another read. Else empty.
+    """The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
+    It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
     """
     field: _builtins.str
-    """With INVALID_ARGUMENT, and RESOURCE_EXHAUSTED for a limit: the path of the field that was not
-    accepted, for example "key.key" or "mutations[3].put.value.data". With PERMISSION_DENIED: the
-    permission that the caller lacks, for example "write:carts". Else empty.
+    """With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
+    `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
+    `write:carts`. Otherwise it is empty.
     """
     @_builtins.property
     def retry_after(self) -> _duration_pb2.Duration:
-        """How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-        trying again at once is in order, or of no use.
+        """How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+        either you can retry immediately or retrying won't help.
         """
 
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReplicaFailure]:
-        """The replicas that failed, and why; at most one entry for each replica."""
+        """The replicas that failed, with at most one entry for each replica."""
 
     def __init__(
         self,
@@ -1156,17 +1200,17 @@ Global___ErrorDetail: _TypeAlias = ErrorDetail  # noqa: Y015
 
 @_typing.final
 class ReplicaFailure(_message.Message):
-    """One replica that did not do its part."""
+    """The failure of one replica during a request."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     NODE_ID_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
-    """The id of the node."""
+    """The ID of the node."""
     reason: Global___ErrorReason.ValueType
-    """Why: QUORUM_TIMEOUT (no answer in time), NODE_OVERLOADED, STORAGE_FAILED, DISK_FULL, or
-    REPLICA_FAILURE for everything else.
+    """The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
+    `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
     """
     def __init__(
         self,
@@ -1184,8 +1228,8 @@ Global___ReplicaFailure: _TypeAlias = ReplicaFailure  # noqa: Y015
 
 @_typing.final
 class ItemStatus(_message.Message):
-    """The result of one item of a batch or a pipeline: what google.rpc.Status says of a call, without
-    google.protobuf.Any, so that every language can read it.
+    """The status of one item in a batch or a pipeline. It has the same information as `google.rpc.Status`, but doesn't use
+    `google.protobuf.Any`, so it is easy to read in every language.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -1194,12 +1238,12 @@ class ItemStatus(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     DETAIL_FIELD_NUMBER: _builtins.int
     code: _builtins.int
-    """A google.rpc.Code, the same that a unary call would end with. 0: OK."""
+    """The `google.rpc.Code` that the equivalent unary call would return. 0 means `OK`."""
     message: _builtins.str
-    """The failure in one sentence, for people. Empty if OK."""
+    """A one-sentence, human-readable description of the error. It is empty on success."""
     @_builtins.property
     def detail(self) -> Global___ErrorDetail:
-        """The failure, for programs. Unset if OK."""
+        """The machine-readable details of the error. It is unset on success."""
 
     def __init__(
         self,

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class WatchServiceStub:
-    """Follows changes.
+    """Streams changes to keys.
     """
 
     def __init__(self, channel):
@@ -43,12 +43,13 @@ class WatchServiceStub:
 
 
 class WatchServiceServicer:
-    """Follows changes.
+    """Streams changes to keys.
     """
 
     def Watch(self, request, context):
-        """Tells of changes until the client ends it. Every change is contained in a state that is sent, or a gap says that it may not be. The stream ends
-        with UNAVAILABLE when the node shuts down: go on through another node with the last resume_token.
+        """Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
+        the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
+        Resume it through another node with the last resume token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -71,7 +72,7 @@ def add_WatchServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class WatchService:
-    """Follows changes.
+    """Streams changes to keys.
     """
 
     @staticmethod
