@@ -14,7 +14,7 @@ _VERIFY = f"{_LAST}Tls handshake failed (TSI_PROTOCOL_FAILURE): SSL_ERROR_SSL: C
 
 
 @pytest.mark.parametrize(
-    ("details", "text", "mistake"),
+    ("details", "text", "misconfigured"),
     [
         (
             f"{_LAST}SSL routines:OPENSSL_internal:WRONG_VERSION_NUMBER: OK",

@@ -75,7 +75,7 @@ def update(
     read = read or ReadOptions(consistency=Consistency.QUORUM)
     if read.on_conflict is OnConflict.PICK_LATEST or read.omit_data:
         # The context also covers what such a read omits, so the write would replace unseen data.
-        raise InvalidRequestError("update must read all versions and data: omit PICK_LATEST and omit_data")
+        raise InvalidRequestError("update needs all versions and data: remove PICK_LATEST or omit_data")
     for _ in _attempt_numbers(settings.update_attempts):
         races.start_attempt()
         seen = yield from operations.get(bucket, key, read)
