@@ -1,5 +1,4 @@
-# Run by run/generate, which installs the plugins into .plugins/ (pinned there) and formats nothing: the output is
-# included, not written by hand.
+# Used by run/generate, which installs the pinned plugins into .plugins/. The generated code is not formatted.
 version: v2
 plugins:
   - local: clients/rust/.plugins/bin/protoc-gen-prost
@@ -10,5 +9,5 @@ plugins:
   - local: clients/rust/.plugins/bin/protoc-gen-tonic
     out: clients/rust/src/proto
     opt:
-      # The server half is what the unit tests answer with.
+      # Only the unit tests need the server code, for their fake nodes.
       - server_mod_attribute=.=#[cfg(test)]

@@ -1,4 +1,4 @@
-//! Two people share a shopping cart. Both put something in at the same time, and nothing is lost.
+//! Two people add items to a shared shopping cart at the same time, and neither item is lost.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ async fn main() -> Result<(), kindred_client::Error> {
         .connect()
         .await?;
 
-    // Ann and Ben have both seen the milk, and have not seen each other.
+    // Ann and Ben both start from the cart with milk, so their writes are concurrent.
     let milk = client.put("default", "cart", "milk").await?;
     for racing in ["milk\neggs", "milk\nbread"] {
         client
@@ -25,10 +25,10 @@ async fn main() -> Result<(), kindred_client::Error> {
     match client.get("default", "cart").await? {
         GetResult::Found(found) => println!("one value: {:?}", found.value.data),
         GetResult::Conflict(conflict) => println!("{} versions raced", conflict.versions.len()),
-        GetResult::Absent(_) => println!("nothing there"),
+        GetResult::Absent(_) => println!("the cart is empty"),
     }
 
-    // The update is shown the union of both, and what it makes of that replaces both.
+    // The update receives the union of both siblings, and its result replaces them.
     let updated = client
         .update("default", "cart", |current| {
             let mut all = current.map(items).unwrap_or_default();
@@ -41,7 +41,7 @@ async fn main() -> Result<(), kindred_client::Error> {
     Ok(())
 }
 
-/// One item a line.
+/// Parses a cart, which has one item per line.
 fn items(cart: &Value) -> BTreeSet<String> {
     let text = String::from_utf8_lossy(&cart.data);
     text.lines().map(str::to_owned).collect()

@@ -1,6 +1,8 @@
-//! What needs one winner: a name that nobody else has, and work that one process does at a time. `cargo run --example locks`,
-//! with a cluster that has a linearizable bucket, at 127.0.0.1:7400 or at the endpoints in `KINDRED_ENDPOINTS`:
+//! Claims a unique name with a conditional write, and guards work with a lock.
+//!
+//! The example needs a linearizable bucket, so start the cluster with
 //! `npm start -- --set 'buckets=[{name: locks, conflict_policy: linearizable}]'`.
+//! Then run `cargo run --example locks`. It connects to 127.0.0.1:7400, or to the endpoints in `KINDRED_ENDPOINTS`.
 
 use kindred_client::{Client, Compared, Condition, GetResult, Lock};
 
@@ -8,35 +10,39 @@ use kindred_client::{Client, Compared, Condition, GetResult, Lock};
 async fn main() -> Result<(), kindred_client::Error> {
     let client = Client::connect(endpoints()).await?;
 
-    // A unique name: of all who put it, one succeeds.
+    // Claim a unique name. Only one put succeeds.
     for person in ["Ann", "Ben"] {
         let put = client.put("locks", "name/captain", person);
         match put.only_if(Condition::Absent).return_current().await? {
             Compared::Applied(_) => println!("{person} is captain"),
             Compared::Refused(refused) => {
                 if let Some(GetResult::Found(found)) = refused.current {
-                    println!("{person} is late: {:?}", found.value.data);
+                    println!("{person} is too late: {:?}", found.value.data);
                 }
             }
         }
     }
 
-    // A change by revision: it fails if anybody has written since the read.
+    // Compare and set by revision. The put is not applied if the key was written after the read.
     let read = client.get("locks", "name/captain").await?;
     let unchanged = Condition::Revision(read.revision().unwrap_or_default());
     let put = client.put("locks", "name/captain", "Ben");
-    println!("passed on: {}", put.only_if(unchanged).await?.is_applied());
+    println!(
+        "captain replaced: {}",
+        put.only_if(unchanged).await?.is_applied()
+    );
 
-    // A lock: it frees itself 10 s after its holder is gone. A leader holds one for as long as it leads.
+    // The lock expires 10 seconds after its holder stops renewing it. To elect a leader, hold it while leading.
     let lock = client.lock("locks", "reports").await?;
     work(&lock);
     lock.release().await
 }
 
-/// Gives the token to whatever it writes to, which refuses one smaller than it has seen. Longer work also waits for `lock.lost()`.
+/// Real work would send the fencing token to the protected resource, which rejects tokens smaller than one it has seen.
+/// Long-running work should also stop when `lock.lost()` returns.
 fn work(lock: &Lock) {
     if lock.is_held() {
-        println!("working, with a token: {}", lock.token() > 0);
+        println!("working with a fencing token: {}", lock.token() > 0);
     }
 }
 

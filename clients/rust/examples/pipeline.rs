@@ -1,5 +1,6 @@
-//! Many writes in flight over one stream: `cargo run --example pipeline`, with a cluster at 127.0.0.1:7400 (`npm start`) or
-//! at the endpoints in `KINDRED_ENDPOINTS`.
+//! Keeps many writes in flight on one stream.
+//!
+//! Start a cluster with `npm start`, or set `KINDRED_ENDPOINTS`. Then run `cargo run --example pipeline`.
 
 use std::future::IntoFuture as _;
 use std::time::Instant;
@@ -24,14 +25,14 @@ async fn main() -> Result<(), Error> {
         if let Err(error) = put {
             match error.outcome() {
                 Some(Outcome::NotApplied) => println!("not written: {error}"),
-                _ => println!("perhaps written: {error}"),
+                _ => println!("possibly written: {error}"),
             }
         }
     }
     pipeline.close().await;
 
     let rate = f64::from(WRITES) / begun.elapsed().as_secs_f64();
-    println!("{WRITES} writes, {rate:.0} a second");
+    println!("{WRITES} writes, {rate:.0} per second");
     Ok(())
 }
 

@@ -1,5 +1,6 @@
-//! A greeting is stored, read, deleted: `cargo run --example quickstart`, with a cluster at 127.0.0.1:7400 (`npm start`) or at
-//! the endpoints in `KINDRED_ENDPOINTS`.
+//! Stores, reads and deletes a value.
+//!
+//! Start a cluster with `npm start`, or set `KINDRED_ENDPOINTS`. Then run `cargo run --example quickstart`.
 
 use kindred_client::{Client, GetResult};
 
@@ -15,8 +16,8 @@ async fn main() -> Result<(), kindred_client::Error> {
 
     match client.get("default", "greeting").await? {
         GetResult::Found(found) => println!("found {:?}", found.value.data),
-        GetResult::Conflict(conflict) => println!("{} writes raced", conflict.versions.len()),
-        GetResult::Absent(_) => println!("nothing there"),
+        GetResult::Conflict(conflict) => println!("found {} siblings", conflict.versions.len()),
+        GetResult::Absent(_) => println!("not found"),
     }
 
     client

@@ -1,5 +1,6 @@
-//! Reads its own writes at the weakest level, through any node: `cargo run --example session`, with a cluster at
-//! 127.0.0.1:7400 (`npm start`) or at the endpoints in `KINDRED_ENDPOINTS`.
+//! Uses a session to read its own writes at consistency level `ONE`, through any node.
+//!
+//! Start a cluster with `npm start`, or set `KINDRED_ENDPOINTS`. Then run `cargo run --example session`.
 
 use kindred_client::{Client, ConsistencyLevel, GetResult, ReadOptions, WriteOptions};
 
@@ -15,7 +16,7 @@ async fn main() -> Result<(), kindred_client::Error> {
     for step in 0..100 {
         session.put("default", "progress", step.to_string()).await?;
         let GetResult::Found(found) = session.get("default", "progress").await? else {
-            panic!("the session sees what it wrote");
+            panic!("the session should see its own write");
         };
         assert_eq!(found.value.data, step.to_string());
     }

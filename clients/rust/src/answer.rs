@@ -4,60 +4,60 @@ use crate::proto::{self, ConsistencyLevel};
 use crate::status;
 use crate::{Context, Dot, Stamp, Value, Version};
 
-/// What a read found: one value, several that raced, or none.
+/// The result of a read: one value, several concurrent versions, or no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "a read may have found a conflict"]
 pub enum GetResult {
-    /// Exactly one version.
+    /// The key has exactly one version.
     Found(Found),
-    /// Several versions raced: merge them, and put the result with the context.
+    /// The key has concurrent versions (siblings). Merge them, and put the result with the context.
     Conflict(Conflict),
-    /// Never written, deleted or expired.
+    /// The key was never written, was deleted, or has expired.
     Absent(Absent),
 }
 
-/// One value.
+/// The result of reading a key that has exactly one version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Found {
-    /// The value.
+    /// The stored value.
     pub value: Value,
-    /// The name and the times of its version.
+    /// The version's dot, vector clock and timestamps.
     pub stamp: Stamp,
-    /// Covers what is stored. Give it to the next write.
+    /// The context that covers the stored version. Pass it to the next write.
     pub context: Context,
-    /// How the answer came about.
+    /// Details of how the read was served.
     pub report: ReadReport,
-    /// Names this state of the key, and grows with every write. `None`: the bucket is not linearizable.
+    /// The key's revision, which increases with every write. `None` if the bucket is not linearizable.
     pub revision: Option<u64>,
 }
 
-/// Versions of which none has seen another.
+/// The result of reading a key that has concurrent versions (siblings).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Conflict {
-    /// All versions, sorted by dot: at least one value; a deletion that raced is among them.
+    /// All versions, sorted by dot. At least one is a value. Concurrent deletions are included.
     pub versions: Vec<Version>,
-    /// Covers all of them. A put with it resolves the conflict.
+    /// The context that covers all the versions. A put with this context resolves the conflict.
     pub context: Context,
-    /// How the answer came about.
+    /// Details of how the read was served.
     pub report: ReadReport,
 }
 
-/// No value.
+/// The result of reading a key that has no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Absent {
-    /// Covers what is stored, deletions included. Give it to the write that makes the key (again).
+    /// The context that covers the stored state, including deletions. Pass it to the write that creates the key.
     pub context: Context,
-    /// How the answer came about.
+    /// Details of how the read was served.
     pub report: ReadReport,
-    /// As [`Found::revision`]. 0: the key was never written.
+    /// See [`Found::revision`]. The revision is 0 if the key was never written.
     pub revision: Option<u64>,
 }
 
 impl GetResult {
-    /// Covers what was found.
+    /// Returns the context that covers the versions that were read.
     #[must_use]
     pub fn context(&self) -> &Context {
         match self {
@@ -67,7 +67,7 @@ impl GetResult {
         }
     }
 
-    /// How the answer came about.
+    /// Returns details of how the read was served.
     #[must_use]
     pub fn report(&self) -> &ReadReport {
         match self {
@@ -77,7 +77,7 @@ impl GetResult {
         }
     }
 
-    /// Names this state of the key, and grows with every write. `None`: the bucket is not linearizable.
+    /// Returns the key's revision, which increases with every write, or `None` if the bucket is not linearizable.
     #[must_use]
     pub fn revision(&self) -> Option<u64> {
         match self {
@@ -88,96 +88,98 @@ impl GetResult {
     }
 }
 
-/// A put or a delete has happened.
+/// The result of a successful put or delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PutResult {
-    /// Covers this write and what it superseded. Give it to the next write, or to a read that must see this one.
+    /// The context that covers this write and the versions that it replaced. Pass it to the next write, or to a read
+    /// that must see this write.
     pub context: Context,
-    /// The name of the version that the write made.
+    /// The unique identifier of the new version.
     pub dot: Dot,
-    /// How many versions the coordinating replica held right after the write, deletions included. More than 1: writes
-    /// raced, read and resolve. 0: not known, as for a write that was replayed from memory.
+    /// The number of versions, including deletions, that the coordinating replica held right after the write. More than
+    /// 1 means that there are siblings to read and resolve. 0 means unknown, such as for a write that was replayed from
+    /// memory.
     pub versions_held: u32,
-    /// How far the write had come.
+    /// Details of how the write was replicated.
     pub report: WriteReport,
-    /// What this write has made of the key's revision. `None`: the bucket is not linearizable.
+    /// The key's revision after this write. `None` if the bucket is not linearizable.
     pub revision: Option<u64>,
 }
 
-/// What a touch did.
+/// The result of a touch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TouchResult {
-    /// Covers what is stored now.
+    /// The context that covers the stored state after the touch.
     pub context: Context,
-    /// How far the write had come; `None`: the key was absent, and nothing was written.
+    /// Details of how the write was replicated. `None` if the key was absent, so nothing was written.
     pub report: Option<WriteReport>,
 }
 
 impl TouchResult {
-    /// Whether there was a value whose expiry has been changed.
+    /// Returns true if the key had a value and its expiration was changed.
     #[must_use]
     pub fn is_applied(&self) -> bool {
         self.report.is_some()
     }
 }
 
-/// What became of a write.
+/// The outcome of an earlier write, looked up by its request ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteOutcome {
-    /// It has happened.
+    /// The write was applied.
     Applied {
-        /// The name of the version that it made.
+        /// The unique identifier of the version that the write created.
         dot: Dot,
-        /// Covers what the replicas that were asked hold.
+        /// The context that covers the state of the queried replicas.
         context: Context,
     },
-    /// None of the replicas asked holds it: it was not applied, is on its way, or was superseded since. After an answer
-    /// at `ALL`, and with no write since, it was not applied.
+    /// None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced. If the
+    /// lookup used `ALL` and the key has not been written since, the write was not applied.
     NotSeen {
-        /// Covers what the replicas that were asked hold.
+        /// The context that covers the state of the queried replicas.
         context: Context,
     },
 }
 
-/// How a read came to its answer.
+/// Details of how a read was served.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReadReport {
-    /// The level that was met; `Unspecified` if a number of replicas was asked for.
+    /// The consistency level that was met. `Unspecified` if the request specified a number of replicas.
     pub achieved: ConsistencyLevel,
-    /// How many replicas were asked.
+    /// The number of replicas that were queried.
     pub replicas_asked: u32,
-    /// How many of these had answered.
+    /// The number of replicas that had responded when the read returned.
     pub replicas_answered: u32,
-    /// How many of these held what was answered already.
+    /// The number of responding replicas that already had the returned state.
     pub replicas_agreed: u32,
-    /// Whether replicas that were behind are being, or have been, brought up to date.
+    /// True if read repair of stale replicas is in progress or has finished.
     pub repair_started: bool,
-    /// The id of the node that coordinated the read.
+    /// The ID of the node that coordinated the read.
     pub coordinator: String,
-    /// The version of the cluster layout that decided which replicas were asked.
+    /// The version of the cluster map that was used to choose the replicas.
     pub topology_epoch: u64,
 }
 
-/// How far a write had come when it was answered. It goes on to all replicas afterwards.
+/// The replication progress of a write when it returned. Replication to the remaining replicas continues afterward.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WriteReport {
-    /// The level that was met; `Unspecified` if a number of replicas was asked for.
+    /// The consistency level that was met. `Unspecified` if the request specified a number of replicas.
     pub achieved: ConsistencyLevel,
-    /// How many replicas of the key had acknowledged.
+    /// The number of replicas that had acknowledged the write.
     pub acked: u32,
-    /// How many hints were stored for replicas that are away.
+    /// The number of hints that were stored for unavailable replicas.
     pub hinted: u32,
-    /// How many of `acked` came after an fsync.
+    /// The number of acknowledgments in `acked` that followed an fsync.
     pub synced: u32,
-    /// The request id was known: this is the answer of the earlier write, nothing new was made.
+    /// True if the server recognized the request ID and returned the earlier write's result without writing again.
     pub replayed: bool,
-    /// The id of the node that coordinated the write.
+    /// The ID of the node that coordinated the write.
     pub coordinator: String,
-    /// The version of the cluster layout that decided which replicas were written.
+    /// The version of the cluster map that was used to choose the replicas.
     pub topology_epoch: u64,
 }
 
@@ -209,11 +211,10 @@ impl From<proto::WriteReport> for WriteReport {
     }
 }
 
-/// Why a get has no answer to give, where the key holds a value that merges by itself.
+/// Returns a type mismatch error if the key holds a CRDT, which a get can't return.
 pub(crate) fn type_mismatch(response: &proto::GetResponse) -> Option<Status> {
     let body = response.versions.first()?.body.as_ref()?;
-    let message =
-        "the key holds a value that merges by itself: read it with counter, set or the like";
+    let message = "the key holds a CRDT: read it with counter, set or another data type method";
     matches!(body, proto::version::Body::Merged(_))
         .then(|| status::type_mismatch(message, response.context.clone()))
 }
@@ -224,7 +225,7 @@ impl From<proto::GetResponse> for GetResult {
         let report = response.report.unwrap_or_default().into();
         let revision = response.revision;
         let mut versions: Vec<Version> = response.versions.into_iter().map(Version::from).collect();
-        // By what is there rather than by the state, so that no state can promise a value that is missing.
+        // Go by the versions instead of the `state` field, which could claim a value that the response lacks.
         match versions.pop() {
             None => Self::Absent(Absent {
                 context,

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
-/// Delays that double from one to another limit, each drawn at random from zero up ("full jitter"), so that clients
-/// that failed together do not come back together.
+/// Exponential backoff with full jitter: each delay is random between zero and a ceiling that doubles up to `max`. The
+/// jitter keeps clients that failed together from retrying together.
 pub(crate) struct Backoff {
     first: Duration,
     max: Duration,

@@ -12,8 +12,8 @@ use crate::operation::{Batched, Delete, OperationFuture, Put};
 use crate::proto::{self, mutation};
 use crate::{Client, GetResult, PutResult, ReadOptions, RequestId, WriteOptions};
 
-/// Reads many keys. Made by [`Client::batch_get`]; `.await` waits for all results, [`stream`](Self::stream) takes them as
-/// they come.
+/// A read of many keys, created by [`Client::batch_get`]. Use `.await` to wait for all results, or
+/// [`stream`](Self::stream) to receive them as they arrive.
 #[derive(Clone)]
 #[must_use = "a batch does nothing until it is awaited"]
 pub struct BatchGet {
@@ -32,13 +32,13 @@ impl BatchGet {
         }
     }
 
-    /// How to read, for every key. A minimal context belongs to one key, and is refused here.
+    /// Sets the read options for all keys. `min_context` is rejected, because a context belongs to a single key.
     pub fn options(mut self, options: ReadOptions) -> Self {
         self.options = options;
         self
     }
 
-    /// The results as they come, in any order, each with the position of its key.
+    /// Returns the results as they arrive, in any order, each with the index of its key.
     pub fn stream(self) -> BatchResults<GetResult> {
         let items = Gets {
             keys: self.keys,
@@ -65,7 +65,7 @@ impl fmt::Debug for BatchGet {
     }
 }
 
-/// One write of a batch: a [`Put`] or a [`Delete`].
+/// One write in a batch: a [`Put`] or a [`Delete`].
 #[derive(Clone, Debug)]
 pub struct Mutation(mutation::Op);
 
@@ -81,8 +81,8 @@ impl From<Delete<Batched>> for Mutation {
     }
 }
 
-/// Writes many keys. Made by [`Client::batch_write`]; `.await` waits for all results, [`stream`](Self::stream) takes them
-/// as they come.
+/// A write of many keys, created by [`Client::batch_write`]. Use `.await` to wait for all results, or
+/// [`stream`](Self::stream) to receive them as they arrive.
 #[derive(Clone)]
 #[must_use = "a batch does nothing until it is awaited"]
 pub struct BatchWrite {
@@ -101,14 +101,14 @@ impl BatchWrite {
         }
     }
 
-    /// How to write, for the items that have no options of their own. A request id stands for the whole batch, and each
-    /// item gets one that is derived from it.
+    /// Sets the write options for items that don't have their own. A request ID identifies the whole batch, and each
+    /// item's ID is derived from it.
     pub fn options(mut self, options: WriteOptions) -> Self {
         self.options = options;
         self
     }
 
-    /// The results as they come, in any order, each with the position of its mutation.
+    /// Returns the results as they arrive, in any order, each with the index of its mutation.
     pub fn stream(self) -> BatchResults<PutResult> {
         let given = self.options.id();
         let batch_id = given.unwrap_or_else(RequestId::random);
@@ -122,7 +122,7 @@ impl BatchWrite {
             let own = own.get_or_insert_with(|| options.clone());
             if own.request_id.is_empty() {
                 own.request_id = batch_id.of_item(index).into();
-                // Nobody but the caller knows whether the batch was sent before.
+                // A caller that supplies the ID may have sent the batch before.
                 own.retry = given.map(|_| true);
             }
             proto::Mutation { op: Some(op) }
@@ -152,22 +152,21 @@ impl fmt::Debug for BatchWrite {
     }
 }
 
-/// The results of a batch as they come, one for each item, with its position. A [`Stream`], and dropping it cancels what
-/// has no result yet.
+/// A [`Stream`] of batch results, one per item, each with the item's index. Dropping it cancels the unfinished items.
 ///
-/// Items fail alone: their failures are values. The batch fails as a whole if not one item was carried out, because it was
-/// refused or no node could be reached; then that is all that comes.
-#[must_use = "a batch does nothing until its results are taken"]
+/// Items fail independently, and their errors appear as item results. The whole batch fails only if no item was
+/// executed, because the batch was rejected or no node was reachable. In that case, the stream yields only that error.
+#[must_use = "a batch does nothing until its results are polled"]
 pub struct BatchResults<T> {
     total: usize,
-    /// Carries the batch out for as long as somebody takes results.
+    /// Runs the batch while the stream is polled.
     driver: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     results: mpsc::UnboundedReceiver<Result<ItemResult<T>, Error>>,
 }
 
 impl<T: Send + 'static> BatchResults<T> {
     fn new<I: Items<Answer = T>>(client: Client, items: I) -> Self {
-        // Bounded by the number of items.
+        // The number of items bounds the channel.
         let (sender, results) = mpsc::unbounded_channel();
         Self {
             total: items.len(),
@@ -176,7 +175,7 @@ impl<T: Send + 'static> BatchResults<T> {
         }
     }
 
-    /// The next result; `None` after the last.
+    /// Returns the next result, or `None` after the last one.
     pub async fn next(&mut self) -> Option<Result<ItemResult<T>, Error>> {
         poll_fn(|task| Pin::new(&mut *self).poll_next(task)).await
     }

@@ -1,4 +1,4 @@
-//! The calls of a batch, get or write: sends the items, and again those that failed for now, until each has a result.
+//! Batch reads and writes: sends the items and retries transient failures until every item has a result.
 
 use std::future::Future;
 use std::time::Duration;
@@ -13,10 +13,9 @@ use crate::proto::{self, batch_write_response, mutation};
 use crate::retry::{self, Attempts};
 use crate::{Client, GetResult, PutResult, RequestId, answer, request};
 
-/// The result of one item, and which.
+/// An item's index and result.
 pub(crate) type ItemResult<T> = (usize, Result<T, Error>);
 
-/// The items of a batch.
 pub(crate) trait Items: Send + Sync + 'static {
     type Answer: Send + 'static;
     type Response: Send + 'static;
@@ -24,7 +23,7 @@ pub(crate) trait Items: Send + Sync + 'static {
 
     fn len(&self) -> usize;
 
-    /// The identity of an item that is a write, or of the whole batch.
+    /// Returns the request ID of a write item, or of the whole batch if `index` is `None`.
     fn request_id(&self, index: Option<usize>) -> Option<RequestId>;
 
     fn send(
@@ -34,7 +33,7 @@ pub(crate) trait Items: Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Result<Streaming<Self::Response>, Status>> + Send;
 
-    /// The position in the message, and what became of the item; `None`: nothing was said.
+    /// Returns the item's position in the request and its result, which is `None` if the response has none.
     fn result(
         response: Self::Response,
         endpoint: &str,
@@ -89,7 +88,7 @@ impl Items for Gets {
 }
 
 pub(crate) struct Writes {
-    /// Each with its options and a request id of its own, so that any of them may be sent again without the others.
+    /// Each mutation has its own options and request ID, so it can be retried without the others.
     pub(crate) mutations: Vec<proto::Mutation>,
     pub(crate) batch_id: RequestId,
 }
@@ -143,23 +142,23 @@ impl Items for Writes {
             (Some(status), _) => Some(Err(Error::from_item(Self::KIND, endpoint, status))),
             (None, Some(Written::Put(put))) => Some(Ok(put.into())),
             (None, Some(Written::Delete(delete))) => Some(Ok(delete.into())),
-            // Nobody asks for updates in a batch.
+            // This client never sends updates in a batch.
             (None, Some(Written::Update(_)) | None) => None,
         };
         (response.index, result)
     }
 }
 
-/// An item without a final result.
+/// An item that has no final result yet.
 pub(crate) struct Open {
     index: usize,
-    /// An attempt at it may have been applied.
+    /// True if an earlier attempt may have been applied.
     unknown: bool,
-    /// How the last attempt at it failed; `None` while one is under way.
+    /// The error of the last attempt. `None` while an attempt is in flight.
     failed: Option<Error>,
 }
 
-/// Sends the items, and again those that failed and may be sent again, until each has a result.
+/// Sends the items and retries transient failures until every item has a result.
 pub(crate) async fn carry_out<I: Items>(
     client: Client,
     items: I,
@@ -200,7 +199,7 @@ pub(crate) async fn carry_out<I: Items>(
             item.unknown |= error.outcome() == Some(Outcome::Unknown);
             true
         });
-        // The longest wait that any of them asks for. (A batch of nothing can fail too.)
+        // Honor the longest retry delay of any item. An empty batch can also fail.
         let slowest = open
             .iter()
             .filter_map(|item| item.failed.as_ref())
@@ -231,7 +230,8 @@ pub(crate) async fn carry_out<I: Items>(
     }
 }
 
-/// One attempt at the items that are open. Hands out the final results; the others stay open, with their failure.
+/// Makes one attempt at the pending items and delivers the final results. The other items stay pending and keep their
+/// errors.
 async fn round<I: Items>(
     items: &I,
     connection: &Connection,
@@ -250,7 +250,7 @@ async fn round<I: Items>(
         let index = selection.get(position as usize);
         let place = open.iter().position(|item| Some(&item.index) == index);
         let (Some(place), Some(result)) = (place, result) else {
-            // An item that has its result already, or an answer that says nothing.
+            // Ignore duplicate and empty responses.
             continue;
         };
         let item = &mut open[place];
@@ -270,7 +270,7 @@ async fn round<I: Items>(
         let _ = results.send(Ok((index, result)));
     }
     if open.iter().any(|item| item.failed.is_none()) {
-        let cause = "the stream ended before all results were there";
+        let cause = "the stream ended before all results arrived";
         return Err(Error::disconnected(I::KIND, connection.address(), cause));
     }
     Ok(())

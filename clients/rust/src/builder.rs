@@ -13,7 +13,7 @@ use crate::placement::Router;
 use crate::resolver::Resolver;
 use crate::{Client, ReadOptions, WriteOptions, request};
 
-/// Settings of a [`Client`].
+/// Configures and creates a [`Client`].
 ///
 /// ```no_run
 /// use std::time::Duration;
@@ -31,7 +31,7 @@ use crate::{Client, ReadOptions, WriteOptions, request};
 /// # Ok(())
 /// # }
 /// ```
-#[must_use = "settings do nothing until a client is connected with them"]
+#[must_use = "a builder does nothing until you call `connect` or `connect_lazy`"]
 pub struct ClientBuilder {
     endpoints: Vec<String>,
     timeout: Duration,
@@ -63,39 +63,39 @@ impl ClientBuilder {
         }
     }
 
-    /// How long an operation may take, all its attempts together. Default: 5 s. The server works on one attempt for at
-    /// most 10 s.
+    /// Sets the time limit for an operation, including all retries. The default is 5 seconds. The server spends at most
+    /// 10 seconds on one attempt.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// How often an operation is sent at most. Default: 4.
+    /// Sets the maximum number of attempts per operation. The default is 4.
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts.max(1);
         self
     }
 
-    /// How often an [update](Client::update) begins anew, or resolves what raced its write. Default: as often as
-    /// the [timeout](Self::timeout) allows.
+    /// Limits how many times an [update](Client::update) starts over or resolves concurrent writes. By default, only
+    /// the [timeout](Self::timeout) limits it.
     pub fn update_attempts(mut self, attempts: u32) -> Self {
         self.update_attempts = attempts.max(1);
         self
     }
 
-    /// How to read where an operation does not say. Default: as the bucket says.
+    /// Sets the default read options. Without them, reads use the bucket's settings.
     pub fn read_options(mut self, options: ReadOptions) -> Self {
         self.read = options;
         self
     }
 
-    /// How to write where an operation does not say. Default: as the bucket says.
+    /// Sets the default write options. Without them, writes use the bucket's settings.
     pub fn write_options(mut self, options: WriteOptions) -> Self {
         self.write = options;
         self
     }
 
-    /// What makes versions that raced into one, in the [updates](Client::update) of a bucket.
+    /// Sets the resolver that merges siblings during [updates](Client::update) in a bucket.
     pub fn resolver(mut self, bucket: impl Into<String>, resolver: impl Resolver) -> Self {
         let bucket = request::bucket_name(&bucket.into()).to_owned();
         self.resolvers.insert(bucket, Arc::new(resolver));
@@ -108,15 +108,15 @@ impl ClientBuilder {
         self.token_source(move || token.clone())
     }
 
-    /// Sends a [token](Self::token) that the program can renew while it runs: each call asks for it, so this must be quick.
-    /// Pipelines follow, too.
+    /// Sets a function that supplies the [token](Self::token), so you can renew it at run time. The function runs on
+    /// every call, so it must be fast. Pipelines also pick up the new token.
     pub fn token_source(mut self, source: impl Fn() -> String + Send + Sync + 'static) -> Self {
         self.token = Some(Arc::new(source));
         self
     }
 
-    /// Encrypts the connections, and checks whom they are to; with an identity (certificate and key) also says who the
-    /// client is.
+    /// Encrypts connections and verifies the nodes' certificates. If the configuration has an identity (a certificate
+    /// and key), the client authenticates with it.
     ///
     /// ```no_run
     /// use kindred_client::{Certificate, Client, ClientTlsConfig, Identity};
@@ -137,27 +137,27 @@ impl ClientBuilder {
         self
     }
 
-    /// Learns where keys live, and sends each operation to a node that keeps its key, also to nodes that are not among
-    /// the endpoints. Saves the cluster a hop. Default: off.
+    /// Sends each operation directly to a replica of its key, even if that node is not a configured endpoint. This
+    /// saves one network hop. It is off by default.
     pub fn direct_routing(mut self, on: bool) -> Self {
         self.direct_routing = on;
         self
     }
 
-    /// Makes the client, and waits until it is connected to one of the endpoints. Fails if none can be reached.
+    /// Creates the client and waits until it has connected to one endpoint. Fails if no endpoint is reachable.
     pub async fn connect(self) -> Result<Client, Error> {
         let client = self.connect_lazy()?;
         client.transport().await?;
         Ok(client)
     }
 
-    /// Makes the client at once; its connections are made in the background, and operations wait for the first.
+    /// Creates the client without waiting. It connects in the background, and operations wait for the first connection.
     ///
-    /// Fails if an endpoint is no `host:port`, or the token is not plain ASCII.
+    /// Fails if an endpoint is not in the form `host:port`, or if the token is not plain ASCII.
     ///
     /// # Panics
     ///
-    /// Outside of a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     pub fn connect_lazy(self) -> Result<Client, Error> {
         let invalid = |message: String| Error::local(Kind::Read, Code::InvalidArgument, message);
         if self.endpoints.is_empty() {
@@ -177,7 +177,7 @@ impl ClientBuilder {
             target("http", address)
         };
         let endpoints = Endpoints::new(self.endpoints, Box::new(connector), authorization)
-            .map_err(|error| invalid(format!("an endpoint is not host:port: {error}")))?;
+            .map_err(|error| invalid(format!("invalid endpoint, expected host:port: {error}")))?;
         Ok(Client {
             inner: Arc::new(Inner {
                 endpoints,
@@ -203,7 +203,7 @@ impl fmt::Debug for ClientBuilder {
     }
 }
 
-/// How a connection to one address is made and kept.
+/// Returns the connection settings for an address.
 fn target(
     scheme: &str,
     address: &str,
@@ -216,7 +216,7 @@ fn target(
             .http2_keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(5))
             .keep_alive_while_idle(true)
-            // Room for the answers of a full pipeline.
+            // Leave room for the responses of a full pipeline.
             .initial_stream_window_size(1024 * 1024)
             .initial_connection_window_size(4 * 1024 * 1024),
     )

@@ -25,11 +25,11 @@ use crate::{
     WriteOutcome,
 };
 
-/// Reads and writes the keys of a cluster, through any of its nodes.
+/// A client that reads and writes keys through any node of a cluster.
 ///
-/// Cheap to clone; all clones share the connections, which close with the last of them. Operations are builders:
-/// `.await` carries them out, and dropping the future cancels them. Where a method takes a bucket, `bucket/group` means a group of
-/// keys in it.
+/// Cloning is cheap. Clones share the connections, which close when the last clone is dropped. Operations are builders:
+/// `.await` runs them, and dropping the future cancels them. To use a key group, pass `bucket/group` wherever a method
+/// takes a bucket.
 ///
 /// ```no_run
 /// use kindred_client::{Client, GetResult};
@@ -38,9 +38,9 @@ use crate::{
 /// let client = Client::connect(["127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402"]).await?;
 /// client.put("default", "greeting", "hello").await?;
 /// match client.get("default", "greeting").await? {
-///     GetResult::Found(found) => println!("{:?}, to be replaced with {:?}", found.value, found.context),
-///     GetResult::Conflict(conflict) => println!("{} writes raced", conflict.versions.len()),
-///     GetResult::Absent(_) => println!("nothing"),
+///     GetResult::Found(found) => println!("{:?} has the context {:?}", found.value, found.context),
+///     GetResult::Conflict(conflict) => println!("found {} siblings", conflict.versions.len()),
+///     GetResult::Absent(_) => println!("not found"),
 /// }
 /// # Ok(())
 /// # }
@@ -62,16 +62,16 @@ pub(crate) struct Inner {
 }
 
 impl Client {
-    /// Connects to a cluster with the default settings: see [`ClientBuilder`]. An endpoint is `host:port`.
+    /// Connects to a cluster with the defaults of [`ClientBuilder`]. Each endpoint has the form `host:port`.
     ///
-    /// Succeeds as soon as one endpoint is connected to, and fails if none can be.
+    /// Returns as soon as one endpoint is connected. Fails if no endpoint is reachable.
     pub async fn connect<A: Into<String>>(
         endpoints: impl IntoIterator<Item = A>,
     ) -> Result<Self, Error> {
         Self::builder(endpoints).connect().await
     }
 
-    /// Settings for a client of these endpoints.
+    /// Returns a builder for a client that uses these endpoints.
     pub fn builder<A: Into<String>>(endpoints: impl IntoIterator<Item = A>) -> ClientBuilder {
         ClientBuilder::new(endpoints.into_iter().map(Into::into).collect())
     }
@@ -82,14 +82,14 @@ impl Client {
         Get::new(self.clone(), request::key(bucket, key), options)
     }
 
-    /// Stores a value. Give it the context of the read that it follows on, or it overwrites what it has not seen.
+    /// Stores a value. Pass the context of the preceding read, or the put may overwrite versions that you haven't seen.
     ///
     /// ```no_run
     /// # async fn example(client: kindred_client::Client) -> Result<(), kindred_client::Error> {
     /// let seen = client.get("default", "cart").await?;
     /// let stored = client.put("default", "cart", "milk, eggs").context(seen.context()).await?;
     /// if stored.versions_held > 1 {
-    ///     println!("somebody else wrote in between: read and resolve");
+    ///     println!("another client wrote concurrently: read and resolve the siblings");
     /// }
     /// # Ok(())
     /// # }
@@ -109,13 +109,13 @@ impl Client {
         )
     }
 
-    /// Deletes a key. A value that raced the delete survives it.
+    /// Deletes a key. A concurrently written value survives the delete.
     pub fn delete(&self, bucket: impl Into<String>, key: impl AsRef<[u8]>) -> Delete<Self> {
         let options = self.inner.write.clone();
         Delete::new(self.clone(), request::key(bucket, key), options)
     }
 
-    /// Changes when a key expires, and nothing else about it.
+    /// Changes a key's expiration without changing its value.
     pub fn touch(
         &self,
         bucket: impl Into<String>,
@@ -126,7 +126,7 @@ impl Client {
         Touch::new(self.clone(), request::key(bucket, key), expiry, options)
     }
 
-    /// Reads many keys, at most 1,000, in one call. Each succeeds or fails alone.
+    /// Reads up to 1,000 keys in one call. Each read succeeds or fails independently.
     ///
     /// ```no_run
     /// # async fn example(client: kindred_client::Client) -> Result<(), kindred_client::Error> {
@@ -147,7 +147,7 @@ impl Client {
         BatchGet::new(self.clone(), keys.collect())
     }
 
-    /// Writes many keys, at most 1,000, in one call. Each succeeds or fails alone: this is no transaction.
+    /// Writes up to 1,000 keys in one call. A batch is not a transaction: each write succeeds or fails independently.
     ///
     /// ```no_run
     /// # async fn example(client: kindred_client::Client) -> Result<(), kindred_client::Error> {
@@ -171,11 +171,11 @@ impl Client {
         BatchWrite::new(self.clone(), mutations.collect())
     }
 
-    /// Reads a key, resolves what raced, changes the value and stores it with the context of the read; resolves again if
-    /// that raced another writer.
+    /// Reads a key, resolves its siblings, applies `change`, and stores the result with the context of the read. If
+    /// another client wrote concurrently, the update resolves the new siblings too.
     ///
-    /// The closure is given the value, or `None` if there is none, and answers with a [`Value`] or a [`Change`]. It is
-    /// called again only if its write was certainly not applied.
+    /// The closure receives the current value, or `None` if the key is absent, and returns a [`Value`] or a [`Change`].
+    /// It runs again only if its write was definitely not applied.
     ///
     /// ```no_run
     /// # async fn example(client: kindred_client::Client) -> Result<(), kindred_client::Error> {
@@ -205,7 +205,7 @@ impl Client {
         Update::new(self.clone(), request::key(bucket, key), change)
     }
 
-    /// A counter, which needs no read before it and leaves no siblings.
+    /// Returns a handle to a counter. Changing a counter needs no prior read and creates no siblings.
     ///
     /// ```no_run
     /// # async fn example(client: kindred_client::Client) -> Result<(), kindred_client::Error> {
@@ -218,27 +218,27 @@ impl Client {
         Counter::new(self.field(bucket, key))
     }
 
-    /// A set that merges by itself.
+    /// Returns a handle to a set whose concurrent changes merge automatically.
     pub fn set(&self, bucket: impl Into<String>, key: impl AsRef<[u8]>) -> SharedSet {
         SharedSet::new(self.field(bucket, key))
     }
 
-    /// A flag that merges by itself.
+    /// Returns a handle to a flag whose concurrent changes merge automatically.
     pub fn flag(&self, bucket: impl Into<String>, key: impl AsRef<[u8]>) -> Flag {
         Flag::new(self.field(bucket, key))
     }
 
-    /// A value of which the latest assignment stays.
+    /// Returns a handle to a register, which keeps the most recently assigned value.
     pub fn register(&self, bucket: impl Into<String>, key: impl AsRef<[u8]>) -> Register {
         Register::new(self.field(bucket, key))
     }
 
-    /// The largest number that anybody offers.
+    /// Returns a handle to a value that keeps the largest number offered to it.
     pub fn maximum(&self, bucket: impl Into<String>, key: impl AsRef<[u8]>) -> Extremum {
         Extremum::new(self.field(bucket, key), Which::Maximum)
     }
 
-    /// The smallest number that anybody offers.
+    /// Returns a handle to a value that keeps the smallest number offered to it.
     pub fn minimum(&self, bucket: impl Into<String>, key: impl AsRef<[u8]>) -> Extremum {
         Extremum::new(self.field(bucket, key), Which::Minimum)
     }
@@ -247,7 +247,8 @@ impl Client {
         Field::new(self.clone(), request::key(bucket, key))
     }
 
-    /// Waits for a lock, which is a key of a linearizable bucket, and takes it. It is held until it is released or lost.
+    /// Acquires a lock, waiting for it if necessary. A lock is a key in a linearizable bucket. It is held until it is
+    /// released or lost.
     ///
     /// ```no_run
     /// # async fn write_reports(token: u64) {}
@@ -255,7 +256,7 @@ impl Client {
     /// let lock = client.lock("locks", "reports").await?;
     /// tokio::select! {
     ///     () = write_reports(lock.token()) => println!("done"),
-    ///     () = lock.lost() => println!("somebody else may do it now"),
+    ///     () = lock.lost() => println!("lost the lock"),
     /// }
     /// lock.release().await?;
     /// # Ok(())
@@ -265,26 +266,26 @@ impl Client {
         Acquire::new(self.clone(), bucket.into(), name.as_ref())
     }
 
-    /// A session: it reads its own writes and never goes back, whatever the level.
+    /// Creates a session, which guarantees read-your-writes and monotonic reads at any consistency level.
     #[must_use]
     pub fn session(&self) -> Session {
         Session::new(self.clone())
     }
 
-    /// A pipeline: many operations in flight over one stream to each endpoint, at most 1,024 at a time.
+    /// Creates a pipeline, which keeps up to 1,024 operations in flight and uses one stream per endpoint.
     #[must_use]
     pub fn pipeline(&self) -> Pipeline {
         self.pipeline_with_in_flight(1024)
     }
 
-    /// A pipeline with at most that many operations in flight; more wait for their turn.
+    /// Creates a pipeline with up to `in_flight` operations in flight. Further operations are queued.
     #[must_use]
     pub fn pipeline_with_in_flight(&self, in_flight: usize) -> Pipeline {
         Pipeline::new(self.clone(), in_flight)
     }
 
-    /// Asks what became of the write with this request id: for use after [`Outcome::Unknown`](crate::Outcome::Unknown).
-    /// Only the consistency of the options matters.
+    /// Looks up the outcome of the write with this request ID. Use it after
+    /// [`Outcome::Unknown`](crate::Outcome::Unknown). Only the consistency level in `options` is used.
     pub async fn write_outcome(
         &self,
         bucket: impl Into<String>,
@@ -317,13 +318,15 @@ impl Client {
         .await
     }
 
-    /// Where the keys of a bucket live, those of its groups, too, as [direct routing](ClientBuilder::direct_routing) sees it.
+    /// Fetches the placement table that [direct routing](ClientBuilder::direct_routing) uses for a bucket and its
+    /// groups.
     pub async fn placement(&self, bucket: &str) -> Result<Arc<Placement>, Error> {
         let (bucket, _) = request::split_place(bucket.to_owned());
         Placement::fetch(&self.inner.endpoints, self.inner.budget(), &bucket).await
     }
 
-    /// A connection to a node, for the [generated stubs](crate::proto): whatever this client has no method for.
+    /// Returns a connection to a node. Use it with the [generated stubs](crate::proto) to call RPCs that this client
+    /// doesn't wrap.
     ///
     /// ```no_run
     /// use kindred_client::proto::{
@@ -365,7 +368,7 @@ impl Client {
         Ok(answer)
     }
 
-    /// Sends a request until it is answered. `send` is told whether an earlier attempt may have been applied.
+    /// Sends a request with retries. The last argument of `send` is true if an earlier attempt may have been applied.
     pub(crate) async fn attempt<R, A, F>(
         &self,
         request: &R,
@@ -400,13 +403,13 @@ impl Client {
         .await
     }
 
-    /// The endpoint that keeps the key, if the client routes directly and knows it.
+    /// Returns a connected replica of the key, if direct routing is on and knows one.
     pub(crate) async fn home_of(&self, key: &proto::Key, budget: Budget) -> Option<Arc<Endpoint>> {
         let router = self.inner.router.as_ref()?;
         router.home_of(self, budget, key).await
     }
 
-    /// Takes note of what an answer tells about the layout of the cluster.
+    /// Passes the map version in a response to the router.
     pub(crate) fn learn_from(&self, key: &proto::Key, answer: &impl request::Answer) {
         self.learn_epoch(key, answer.topology_epoch());
     }
@@ -425,12 +428,11 @@ impl fmt::Debug for Client {
 }
 
 impl Inner {
-    /// The resolver of a bucket, if it has one.
     pub(crate) fn resolver_of(&self, bucket: &str) -> Option<Arc<dyn Resolver>> {
         self.resolvers.get(request::bucket_name(bucket)).cloned()
     }
 
-    /// What an operation may use that begins now.
+    /// Returns the retry budget for an operation that starts now.
     pub(crate) fn budget(&self) -> Budget {
         Budget {
             attempts: self.attempts,

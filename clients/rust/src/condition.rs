@@ -12,16 +12,16 @@ use crate::proto::{self, condition::Test, write_options::Strength};
 use crate::request::Request;
 use crate::{Client, ConsistencyLevel, Context, Durability, GetResult, Handoff, PutResult, answer};
 
-/// What must be true for a write to happen, in a linearizable bucket: the key is looked at and written in one moment.
+/// A condition for a write in a linearizable bucket. The server checks the condition and writes the key atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// The key has no value: of all who put then, one succeeds.
+    /// The key has no value. If several clients put with this condition, only one succeeds.
     Absent,
     /// The key has a value.
     Present,
-    /// Nobody has written the key since the answer that had this revision.
+    /// The key has not been written since it had this revision.
     Revision(u64),
-    /// The value has exactly this data. It may have been another in between.
+    /// The value has exactly this data. It may have changed and changed back since you read it.
     Data(Bytes),
 }
 
@@ -37,39 +37,39 @@ impl From<Condition> for proto::Condition {
     }
 }
 
-/// What became of a write under a [`Condition`].
+/// The result of a write with a [`Condition`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "the condition may have been false"]
 pub enum Compared {
-    /// The condition was true, and the write is done.
+    /// The condition was true, and the write was applied.
     Applied(PutResult),
-    /// The condition was false, and this call has written nothing.
+    /// The condition was false, and this call wrote nothing.
     Refused(Refused),
 }
 
-/// What is there where a condition was false.
+/// The state of the key when a condition was false.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Refused {
-    /// The revision of the key: a condition for the next try.
+    /// The key's revision, which you can use as the condition of the next attempt.
     pub revision: u64,
-    /// Covers what the key holds.
+    /// The context that covers the key's current state.
     pub context: Context,
-    /// What the key holds, if [`OnlyIf::return_current`] asked for it.
+    /// The key's current state, if [`OnlyIf::return_current`] requested it.
     pub current: Option<GetResult>,
-    /// `Unknown`: an earlier attempt had no answer, so it may have been applied, and superseded since. Never with
-    /// [`Condition::Revision`].
+    /// `Unknown` if an earlier attempt got no response, so it may have been applied and then replaced. It is never
+    /// `Unknown` with [`Condition::Revision`].
     pub outcome: Outcome,
 }
 
 impl Compared {
-    /// Whether the condition was true, and the write is done.
+    /// Returns true if the condition was true and the write was applied.
     #[must_use]
     pub fn is_applied(&self) -> bool {
         matches!(self, Self::Applied(_))
     }
 
-    /// The revision of the key now.
+    /// Returns the key's revision after the operation.
     #[must_use]
     pub fn revision(&self) -> u64 {
         match self {
@@ -79,8 +79,8 @@ impl Compared {
     }
 }
 
-/// A write under a condition. Made by [`Put::only_if`](crate::Put::only_if) and
-/// [`Delete::only_if`](crate::Delete::only_if); `.await` carries it out.
+/// A conditional write, created by [`Put::only_if`](crate::Put::only_if) or
+/// [`Delete::only_if`](crate::Delete::only_if). Use `.await` to run it.
 #[derive(Clone, Debug)]
 #[must_use = "an operation does nothing until it is awaited"]
 pub struct OnlyIf<R> {
@@ -94,7 +94,7 @@ impl<R: Compare> OnlyIf<R> {
         let limit = client.inner.timeout;
         let fields = request.fields();
         *fields.condition = Some(condition.into());
-        // How linearizable buckets write, whatever the client's other writes do.
+        // Linearizable buckets require these options, so override the client's defaults.
         let options = fields.options.get_or_insert_default();
         options.strength = Some(Strength::Consistency(ConsistencyLevel::Linearizable.into()));
         options.handoff = Handoff::Strict.into();
@@ -106,13 +106,13 @@ impl<R: Compare> OnlyIf<R> {
         }
     }
 
-    /// If the condition is false, answers what the key holds, too.
+    /// Also returns the key's current state if the condition is false.
     pub fn return_current(mut self) -> Self {
         *self.request.fields().return_current = Some(true);
         self
     }
 
-    /// Takes no longer than this.
+    /// Lowers the timeout to at most `limit`.
     pub(crate) fn within(mut self, limit: Duration) -> Self {
         self.limit = self.limit.min(limit);
         self
@@ -122,7 +122,7 @@ impl<R: Compare> OnlyIf<R> {
         let id = self.request.identify();
         let mut budget = self.client.inner.budget();
         budget.deadline = budget.deadline.min(Instant::now() + self.limit);
-        // Of a revision the server knows for certain whether an earlier attempt was applied.
+        // With a revision condition, the server can always determine whether an earlier attempt was applied.
         let condition = self.request.fields().condition.as_ref();
         let is_certain =
             condition.is_some_and(|condition| matches!(condition.test, Some(Test::Revision(_))));
@@ -145,19 +145,19 @@ impl<R: Compare> IntoFuture for OnlyIf<R> {
     }
 }
 
-/// A write that can have a condition.
+/// A write that supports a condition.
 pub trait Compare: Request {
-    /// What puts and deletes have in common.
+    /// Returns the fields that puts and deletes share.
     fn fields(&mut self) -> Fields<'_>;
 
-    /// Sends it by itself.
+    /// Sends the write as a unary call.
     fn compare(
         stub: Stub,
         request: tonic::Request<Self>,
     ) -> impl Future<Output = Result<Told, Status>> + Send;
 }
 
-/// The fields of a write that can have a condition.
+/// The fields that conditional puts and deletes share.
 #[derive(Debug)]
 pub struct Fields<'a> {
     condition: &'a mut Option<proto::Condition>,
@@ -165,7 +165,7 @@ pub struct Fields<'a> {
     options: &'a mut Option<proto::WriteOptions>,
 }
 
-/// What the server says of a write under a condition.
+/// The server's response to a conditional write.
 #[derive(Debug)]
 pub struct Told {
     applied: bool,

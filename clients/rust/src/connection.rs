@@ -12,22 +12,22 @@ use tonic::{Request, Status};
 use crate::backoff::Backoff;
 use crate::proto::key_value_service_client::KeyValueServiceClient;
 
-/// A connection to one endpoint that sends the client's token with each call: put any generated stub on it.
+/// A connection to one endpoint that sends the client's token with each call. It works with any generated stub.
 pub type Transport = InterceptedService<Channel, Authorization>;
 
 pub(crate) type Stub = KeyValueServiceClient<Transport>;
 
-/// A record may be 8 MiB, and an answer holds it with all its siblings.
+/// A record can be 8 MiB, and a response contains the whole record with all its siblings.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Between two attempts to connect, however much somebody is waiting.
+/// The minimum delay between connection attempts, even if an operation is waiting.
 const RECONNECT_MIN: Duration = Duration::from_millis(25);
 const RECONNECT_MAX: Duration = Duration::from_secs(5);
 
-/// A connection that lasted that long was a good one: it is made again at once.
+/// A connection that lasted this long is considered healthy and is reestablished without backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 
-/// Where each call gets the client's token.
+/// Supplies the client's token for each call.
 pub(crate) type TokenSource = Arc<dyn Fn() -> String + Send + Sync>;
 
 /// Adds the client's token to the metadata of each call.
@@ -41,7 +41,7 @@ impl Authorization {
         Self { token }
     }
 
-    /// What a call sends now.
+    /// Returns the current value of the `authorization` header.
     pub(crate) fn value(&self) -> Result<Option<MetadataValue<Ascii>>, Status> {
         let Some(token) = &self.token else {
             return Ok(None);
@@ -69,7 +69,7 @@ impl Interceptor for Authorization {
     }
 }
 
-/// A connection that was usable a moment ago.
+/// A connection that was usable when it was chosen.
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) endpoint: Arc<Endpoint>,
@@ -87,20 +87,20 @@ impl Connection {
         &self.endpoint.address
     }
 
-    /// Says that it is not usable any more. The endpoint is left out until it is connected again.
+    /// Marks the connection as broken. The endpoint is skipped until it reconnects.
     pub(crate) fn broke(&self) {
         self.endpoint.broke(self.generation);
     }
 }
 
-/// One address, and the connection to it that is kept up in the background.
+/// An address and its connection, which a background task maintains.
 ///
-/// tonic's own channels reconnect too, but they do so when a call needs them, and have no way to tell whether they are
-/// connected. So the first connection is made here, and made again here after it failed.
+/// A tonic channel reconnects only when a call needs it, and doesn't report whether it is connected. This type
+/// therefore connects and reconnects explicitly.
 pub(crate) struct Endpoint {
     pub(crate) address: String,
     state: Mutex<State>,
-    /// Somebody waits for this endpoint: connect now, rather than when the backoff is over.
+    /// Signals that an operation is waiting for this endpoint, which cuts the backoff short.
     wanted: Notify,
     broken: Notify,
     changed: Arc<watch::Sender<()>>,
@@ -109,7 +109,7 @@ pub(crate) struct Endpoint {
 #[derive(Default)]
 struct State {
     transport: Option<Transport>,
-    /// Counts the connections, so that a late complaint about an old one does not end the new one.
+    /// Counts connections, so that a late error from an old connection doesn't close the current one.
     generation: u64,
     failures: u64,
     last_failure: Option<String>,
@@ -126,7 +126,7 @@ impl Endpoint {
         }
     }
 
-    /// Keeps a connection up for as long as it runs.
+    /// Keeps the endpoint connected until the task is aborted.
     pub(crate) async fn keep_connected(
         &self,
         target: tonic::transport::Endpoint,
@@ -148,7 +148,7 @@ impl Endpoint {
                         backoff.reset();
                         continue;
                     }
-                    // Something accepts connections and ends them: it is as good as down.
+                    // An endpoint that accepts connections and quickly closes them is treated as down.
                 }
                 Err(error) => self.update(|state| {
                     state.failures += 1;
@@ -173,7 +173,7 @@ impl Endpoint {
         })
     }
 
-    /// How many attempts to connect have failed so far.
+    /// Returns the number of failed connection attempts so far.
     pub(crate) fn failures(&self) -> u64 {
         self.state().failures
     }
@@ -200,7 +200,7 @@ impl Endpoint {
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        // No holder can panic half way through a change.
+        // No code panics partway through a change, so a poisoned state is still consistent.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! Counters that merge by themselves.
+//! CRDT counters.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -13,12 +13,12 @@ use crate::exact::{self, Row};
 use crate::field::{Field, data_type};
 use crate::proto::change::Change;
 
-/// A counter. What many add at the same time all counts. Made by [`Client::counter`](crate::Client::counter).
+/// A counter whose concurrent additions all count. Created by [`Client::counter`](crate::Client::counter).
 ///
-/// One call is under way at a time. What is added meanwhile goes into the next one together, so share the counter, or
-/// clones of it, among those who count.
+/// The counter has one call in flight at a time, and combines the additions that arrive during that call into the next
+/// one. To benefit from this, share the counter or its clones between tasks.
 #[derive(Clone)]
-#[must_use = "a counter does nothing by itself"]
+#[must_use = "a counter does nothing until you call one of its methods"]
 pub struct Counter {
     field: Field,
     queue: Arc<Mutex<Queue>>,
@@ -29,13 +29,14 @@ type ExactRow = Arc<tokio::sync::Mutex<Option<Row>>>;
 
 data_type!(Counter);
 
-/// What is to be added, and by whom.
+/// The additions that are waiting to be sent.
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Addition>,
-    /// The task that sends it; `None`: nothing is to be sent.
+    /// The task that sends the additions. `None` if there is nothing to send.
     sender: Option<JoinHandle<()>>,
-    /// What was counted although its future was dropped. The next call of an exact counter takes it back.
+    /// The sum of additions that were applied after their futures were dropped. An exact counter undoes them in its
+    /// next call.
     given_up: i64,
 }
 
@@ -44,7 +45,7 @@ struct Addition {
     answer: oneshot::Sender<Result<i64, Error>>,
 }
 
-/// Waits for the answer to an addition.
+/// Waits for the result of an addition.
 struct Waiter<'a> {
     queue: &'a Mutex<Queue>,
     amount: i64,
@@ -54,7 +55,7 @@ struct Waiter<'a> {
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         self.answered.close();
-        // The answer was there, and nobody has taken it.
+        // The result arrived, but the caller never received it.
         if let Ok(answer) = self.answered.try_recv()
             && is_counted(&answer)
         {
@@ -69,7 +70,7 @@ impl Queue {
     }
 }
 
-/// Without an outcome an addition counts, and its value could not be read.
+/// Returns true if the addition was applied. An error without an outcome means that only reading the value failed.
 fn is_counted(answer: &Result<i64, Error>) -> bool {
     answer
         .as_ref()
@@ -86,12 +87,13 @@ impl Counter {
         }
     }
 
-    /// For buckets with `conflict_policy: linearizable`: everything counts once, however often the client has to send
-    /// it.
+    /// Makes each addition count exactly once, no matter how often the client retries it. Requires a bucket with
+    /// `conflict_policy: linearizable`.
     ///
-    /// When [`add`](Self::add) fails with an [`outcome`](Error::outcome), what it was to add does not count once a later one
-    /// has succeeded. Only after `WriterExpired` may earlier additions with the outcome `Unknown` count. An error without an
-    /// outcome says that the addition counts, and that the value could not be read.
+    /// If [`add`](Self::add) fails with an [`outcome`](Error::outcome), its amount is excluded from the count once a
+    /// later addition succeeds. The exception is `WriterExpired`, after which earlier additions with the outcome
+    /// `Unknown` may still count. An error without an outcome means that the addition counts but the value could not be
+    /// read.
     pub fn exact(self) -> Self {
         Self {
             exact: Some(Arc::default()),
@@ -100,24 +102,23 @@ impl Counter {
     }
 
     fn with(self, change: impl FnOnce(Field) -> Field) -> Self {
-        // Another field has another queue.
+        // A different field needs its own queue.
         Self {
             exact: self.exact.map(|_| Arc::default()),
             ..Self::new(change(self.field))
         }
     }
 
-    /// Adds to the counter; less than zero subtracts. Answers with the counter as it is then, which stays within the
-    /// limits of an `i64`.
+    /// Adds `amount`, which may be negative, and returns the new value. The value stays within the range of an `i64`.
     ///
-    /// Dropping the future takes the amount back if it was not sent yet. An exact counter takes it back in any case, with
-    /// the next call.
+    /// Dropping the future cancels the addition if it hasn't been sent yet. If it has been sent, an exact counter
+    /// undoes it in its next call.
     pub async fn add(&self, amount: i64) -> Result<i64, Error> {
         let (answer, answered) = oneshot::channel();
         {
             let mut queue = lock(&self.queue);
             queue.waiting.push_back(Addition { amount, answer });
-            // One that has finished without saying so went down with its runtime.
+            // A task that finished without clearing `sender` was dropped with its runtime.
             if queue.sender.as_ref().is_none_or(JoinHandle::is_finished) {
                 let sender = send_waiting(
                     self.field.clone(),
@@ -133,18 +134,18 @@ impl Counter {
             answered,
         };
         (&mut waiter.answered).await.unwrap_or_else(|_| {
-            let message = "the runtime that sent the call has ended";
+            let message = "the runtime that sent the call has shut down";
             Err(Error::local(Kind::Write, Code::Cancelled, message).after(1, true))
         })
     }
 
-    /// The counter; 0 where nobody has counted.
+    /// Returns the current value, or 0 if the counter doesn't exist.
     pub async fn value(&self) -> Result<i64, Error> {
         Ok(self.field.read().await?.count.unwrap_or_default())
     }
 }
 
-/// Sends what waits, one call after the other, until nothing does.
+/// Sends the queued additions, one call at a time, until the queue is empty.
 async fn send_waiting(field: Field, queue: Arc<Mutex<Queue>>, exact: Option<ExactRow>) {
     while let Some((sum, additions)) = take_waiting(&queue) {
         let changed = match &exact {
@@ -163,7 +164,7 @@ async fn send_waiting(field: Field, queue: Arc<Mutex<Queue>>, exact: Option<Exac
     }
 }
 
-/// What fits into one change, and its sum.
+/// Dequeues as many additions as fit in one change without overflow, and returns them with their sum.
 fn take_waiting(queue: &Mutex<Queue>) -> Option<(i64, Vec<Addition>)> {
     let mut queue = lock(queue);
     queue

@@ -1,4 +1,4 @@
-//! Sets, flags, registers, maxima and minima that merge by themselves.
+//! CRDT sets, flags, registers, maximums and minimums.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +9,11 @@ use crate::error::Error;
 use crate::field::{Field, data_type};
 use crate::proto::{self, MergedValue, change::Change};
 
-/// A set of bytes or texts. Adding a member wins over a removal that had not seen it. Made by [`Client::set`](crate::Client::set).
+/// A set of byte strings. An addition wins over a concurrent removal. Created by [`Client::set`](crate::Client::set).
 ///
-/// Changes answer with the members as they are then. A member has 1 to 1,024 bytes.
+/// Each change returns the resulting members. A member is 1 to 1,024 bytes long.
 #[derive(Clone)]
-#[must_use = "a set does nothing by itself"]
+#[must_use = "a set does nothing until you call one of its methods"]
 pub struct SharedSet {
     field: Field,
 }
@@ -39,7 +39,7 @@ impl SharedSet {
         self.change([] as [&[u8]; 0], [member]).await
     }
 
-    /// Adds and removes members in one call. One that is in both lists is there afterwards.
+    /// Adds and removes members in one call. A member that is in both lists ends up in the set.
     pub async fn change<A: AsRef<[u8]>, R: AsRef<[u8]>>(
         &self,
         insert: impl IntoIterator<Item = A>,
@@ -52,13 +52,13 @@ impl SharedSet {
         Ok(members_of(self.field.change(Change::Set(change)).await?))
     }
 
-    /// Whether there is such a member.
+    /// Returns true if the set contains `member`.
     pub async fn contains(&self, member: impl AsRef<[u8]>) -> Result<bool, Error> {
         let member = bytes_of(member);
         Ok(self.members().await?.contains(&member))
     }
 
-    /// All members; none where nobody has added any.
+    /// Returns all members. The result is empty if the set doesn't exist.
     pub async fn members(&self) -> Result<BTreeSet<Bytes>, Error> {
         Ok(members_of(self.field.read().await?))
     }
@@ -73,9 +73,9 @@ fn members_of(value: MergedValue) -> BTreeSet<Bytes> {
     set.members.into_iter().collect()
 }
 
-/// On or off. Enabling wins over a disabling that had not seen it. Made by [`Client::flag`](crate::Client::flag).
+/// A Boolean flag. Enabling wins over a concurrent disabling. Created by [`Client::flag`](crate::Client::flag).
 #[derive(Clone)]
-#[must_use = "a flag does nothing by itself"]
+#[must_use = "a flag does nothing until you call one of its methods"]
 pub struct Flag {
     field: Field,
 }
@@ -91,27 +91,27 @@ impl Flag {
         Self::new(change(self.field))
     }
 
-    /// Enables the flag. Answers whether it is enabled then.
+    /// Enables the flag and returns its resulting state.
     pub async fn enable(&self) -> Result<bool, Error> {
         let changed = self.field.change(Change::Flag(true)).await?;
         Ok(changed.flag.unwrap_or_default())
     }
 
-    /// Disables the flag. Answers whether it is enabled then, because somebody else has enabled it meanwhile.
+    /// Disables the flag and returns its resulting state, which is true if another client enabled it concurrently.
     pub async fn disable(&self) -> Result<bool, Error> {
         let changed = self.field.change(Change::Flag(false)).await?;
         Ok(changed.flag.unwrap_or_default())
     }
 
-    /// Whether the flag is enabled; not where nobody has enabled it.
+    /// Returns true if the flag is enabled. A flag that doesn't exist is disabled.
     pub async fn is_enabled(&self) -> Result<bool, Error> {
         Ok(self.field.read().await?.flag.unwrap_or_default())
     }
 }
 
-/// Holds what was assigned last. Made by [`Client::register`](crate::Client::register).
+/// A register that keeps the most recently assigned value. Created by [`Client::register`](crate::Client::register).
 #[derive(Clone)]
-#[must_use = "a register does nothing by itself"]
+#[must_use = "a register does nothing until you call one of its methods"]
 pub struct Register {
     field: Field,
 }
@@ -127,21 +127,22 @@ impl Register {
         Self::new(change(self.field))
     }
 
-    /// Assigns a value. Answers with what the register holds then: that of somebody else if they were later.
+    /// Assigns a value and returns the resulting value, which is another client's if its assignment was later.
     pub async fn assign(&self, value: impl Into<Value>) -> Result<Option<Value>, Error> {
         let change = Change::Assign(value.into().into());
         Ok(self.field.change(change).await?.assign.map(Value::from))
     }
 
-    /// The value; `None` where nobody has assigned any.
+    /// Returns the value, or `None` if no value has been assigned.
     pub async fn value(&self) -> Result<Option<Value>, Error> {
         Ok(self.field.read().await?.assign.map(Value::from))
     }
 }
 
-/// The largest, or the smallest, number that anybody offered. Made by [`Client::maximum`](crate::Client::maximum) and [`Client::minimum`](crate::Client::minimum).
+/// The largest or smallest number that any client has offered. Created by [`Client::maximum`](crate::Client::maximum)
+/// or [`Client::minimum`](crate::Client::minimum).
 #[derive(Clone)]
-#[must_use = "a maximum or minimum does nothing by itself"]
+#[must_use = "a maximum or minimum does nothing until you call one of its methods"]
 pub struct Extremum {
     field: Field,
     which: Which,
@@ -164,7 +165,7 @@ impl Extremum {
         Self::new(change(self.field), self.which)
     }
 
-    /// Takes a number into account. Answers with the largest, or the smallest, then.
+    /// Offers a number and returns the resulting maximum or minimum.
     pub async fn offer(&self, number: i64) -> Result<i64, Error> {
         let change = match self.which {
             Which::Maximum => Change::AtLeast(number),
@@ -174,7 +175,7 @@ impl Extremum {
         Ok(self.number_of(&changed).unwrap_or_default())
     }
 
-    /// The number; `None` where nobody has offered one.
+    /// Returns the maximum or minimum, or `None` if no number has been offered.
     pub async fn value(&self) -> Result<Option<i64>, Error> {
         Ok(self.number_of(&self.field.read().await?))
     }

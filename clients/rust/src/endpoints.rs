@@ -10,11 +10,11 @@ use tokio::time::timeout;
 use crate::connection::{Authorization, Connection, Endpoint};
 use crate::no_connection::{self, NoConnection};
 
-/// Makes what is needed to connect to one address.
+/// Builds the connection settings for an address.
 pub(crate) type Connector =
     Box<dyn Fn(&str) -> Result<tonic::transport::Endpoint, tonic::transport::Error> + Send + Sync>;
 
-/// The endpoints of a client: those it was given, used in turn, and those that direct routing learned of.
+/// A client's endpoints: the configured ones, used in round-robin order, and the ones that direct routing discovered.
 pub(crate) struct Endpoints {
     given: Vec<Arc<Endpoint>>,
     learned: RwLock<HashMap<String, Kept>>,
@@ -22,11 +22,11 @@ pub(crate) struct Endpoints {
     changed: Arc<watch::Sender<()>>,
     connector: Connector,
     authorization: Authorization,
-    /// Keeps the connections up; they end with the client.
+    /// The tasks that maintain the connections. They are aborted when the client is dropped.
     keepers: Mutex<JoinSet<()>>,
 }
 
-/// An endpoint, and the task that keeps it connected.
+/// An endpoint and the task that keeps it connected.
 struct Kept {
     endpoint: Arc<Endpoint>,
     keeper: AbortHandle,
@@ -58,7 +58,7 @@ impl Endpoints {
         &self.authorization
     }
 
-    /// The endpoint of this address, which is connected to from now on if it was not known.
+    /// Returns the endpoint for an address, and starts connecting to it if it is new.
     pub(crate) fn at(&self, address: &str) -> Option<Arc<Endpoint>> {
         let known = |endpoint: &&Arc<Endpoint>| endpoint.address == address;
         if let Some(endpoint) = self.given.iter().find(known) {
@@ -79,7 +79,7 @@ impl Endpoints {
         Some(endpoint)
     }
 
-    /// Leaves the learned endpoints that have none of these addresses. What is under way there may end first.
+    /// Removes the discovered endpoints that are not in `addresses`. Their in-flight calls can still finish.
     pub(crate) fn retain(&self, addresses: &HashSet<String>) {
         let mut learned = self.learned.write().unwrap_or_else(PoisonError::into_inner);
         learned.retain(|address, Kept { keeper, .. }| {
@@ -94,7 +94,7 @@ impl Endpoints {
         while keepers.try_join_next().is_some() {}
     }
 
-    /// Connects to these addresses, and waits for that long at most until each is connected or has failed to.
+    /// Connects to the addresses, and waits up to `within` for each attempt to succeed or fail.
     pub(crate) async fn connect_to(&self, addresses: impl Iterator<Item = &str>, within: Duration) {
         let wanted: Vec<_> = addresses.filter_map(|address| self.at(address)).collect();
         let settled =
@@ -107,12 +107,12 @@ impl Endpoints {
                 }
             }
         };
-        // Too late is as good as failed.
+        // Treat a timeout like a failed connection.
         let _ = timeout(within, all_settled).await;
     }
 
-    /// The next usable connection, another than `avoided` if there is one. Waits while endpoints are being connected
-    /// to; fails, with the reasons, once an attempt to connect has failed for each.
+    /// Returns the next usable connection, preferring endpoints other than `avoided`. Waits while endpoints are
+    /// connecting, and fails with the reasons once an attempt has failed for every endpoint.
     pub(crate) async fn next(&self, avoided: Option<&str>) -> Result<Connection, String> {
         if let Some(connection) = self.usable(avoided) {
             return Ok(connection);
@@ -134,7 +134,7 @@ impl Endpoints {
         }
     }
 
-    /// Why no endpoint is usable.
+    /// Describes why no endpoint is usable.
     pub(crate) fn reasons(&self) -> String {
         let failures: Vec<_> = self.given.iter().map(|one| one.last_failure()).collect();
         let problems: Vec<_> = self
@@ -159,7 +159,8 @@ impl Endpoints {
             .or_else(|| self.usable_learned())
     }
 
-    /// What is left where all given endpoints are down, because their nodes have left the cluster, say.
+    /// Falls back to a discovered endpoint when all configured ones are down, for example because they left the
+    /// cluster.
     fn usable_learned(&self) -> Option<Connection> {
         let learned = self.learned.read().unwrap_or_else(PoisonError::into_inner);
         learned.values().find_map(|one| one.endpoint.connection())

@@ -7,21 +7,21 @@ use crate::proto::{self, ErrorDetail, ErrorReason};
 use crate::status;
 use crate::{Context, RequestId, Version};
 
-/// What a failure means for the write that was asked for.
+/// The outcome of a write that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// The write did not happen and will never become visible.
+    /// The write was not applied and will never become visible.
     NotApplied,
-    /// Some replica may hold the write, or may get it yet. Send it again with the same request id, or ask
+    /// A replica may have the write, or may still receive it. Retry with the same request ID, or call
     /// [`Client::write_outcome`](crate::Client::write_outcome).
     Unknown,
 }
 
-/// Why an operation failed, after the retries that were allowed.
+/// The error of an operation that failed after all permitted retries.
 ///
-/// For programs: the [`code`](Self::code) is the class of the failure, the [`reason`](Self::reason) the exact one, and
-/// the [`outcome`](Self::outcome) says what became of the write. The outcome is never guessed: as soon as one attempt may
-/// have been applied it is [`Outcome::Unknown`], whatever the last attempt was told.
+/// The [`code`](Self::code) is the class of the failure, the [`reason`](Self::reason) is the specific cause, and the
+/// [`outcome`](Self::outcome) indicates whether a write may have been applied. If any attempt may have been applied,
+/// the outcome is [`Outcome::Unknown`], regardless of how the last attempt failed.
 ///
 /// ```
 /// use kindred_client::{Error, Outcome, proto::ErrorReason};
@@ -29,9 +29,9 @@ pub enum Outcome {
 /// fn advice(error: &Error) -> &'static str {
 ///     match (error.reason(), error.outcome()) {
 ///         (ErrorReason::TooManySiblings, _) => "merge, and put with error.context()",
-///         (_, Some(Outcome::Unknown)) => "ask write_outcome, or send it again with the same request id",
-///         (_, Some(Outcome::NotApplied)) => "nothing has happened",
-///         (_, None) => "a read",
+///         (_, Some(Outcome::Unknown)) => "call write_outcome, or retry with the same request ID",
+///         (_, Some(Outcome::NotApplied)) => "the write was not applied",
+///         (_, None) => "no write failed",
 ///     }
 /// }
 /// ```
@@ -45,9 +45,9 @@ struct Inner {
     reason: ErrorReason,
     detail: Option<ErrorDetail>,
     outcome: Option<Outcome>,
-    /// Whether the same message may succeed if it is sent again soon, to this or another endpoint.
+    /// True if a prompt retry of the same request may succeed, on this or another endpoint.
     transient: bool,
-    /// Whether the connection failed, rather than the operation.
+    /// True if the connection failed, rather than the operation.
     broken: bool,
     attempts: u32,
     request_id: Option<RequestId>,
@@ -56,19 +56,18 @@ struct Inner {
     source: Option<Status>,
 }
 
-/// Versions that [`Client::update`](crate::Client::update) could not make into one.
+/// Siblings that [`Client::update`](crate::Client::update) could not resolve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnresolvedConflict {
-    /// The versions that raced, sorted by dot; empty if they could not be read.
+    /// The concurrent versions, sorted by dot. Empty if they could not be read.
     pub versions: Vec<Version>,
-    /// Covers them: a put with it resolves the conflict.
+    /// The context that covers the versions. A put with this context resolves the conflict.
     pub context: Context,
-    /// Whether the write of the update has been applied, and is one of the versions or was merged into one.
+    /// True if the update's write was applied. It is then one of the versions, or was merged into one of them.
     pub applied: bool,
 }
 
-/// Whether an operation reads or writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Read,
@@ -82,52 +81,52 @@ impl Kind {
 }
 
 impl Error {
-    /// The class of the failure.
+    /// Returns the gRPC status code, which is the class of the failure.
     #[must_use]
     pub fn code(&self) -> Code {
         self.0.code
     }
 
-    /// The failure in a sentence, for people.
+    /// Returns a human-readable description of the failure.
     #[must_use]
     pub fn message(&self) -> &str {
         &self.0.message
     }
 
-    /// The exact failure; `Unspecified` where nobody can tell, or the server is of a later version.
+    /// Returns the specific cause, or `Unspecified` if the cause is unknown or newer than this client.
     #[must_use]
     pub fn reason(&self) -> ErrorReason {
         self.0.reason
     }
 
-    /// What the server said about the failure; `None` if the failure did not come from a server.
+    /// Returns the server's error detail, or `None` if the error did not come from a server.
     #[must_use]
     pub fn detail(&self) -> Option<&ErrorDetail> {
         self.0.detail.as_ref()
     }
 
-    /// What became of the write that failed. `None`: no write failed, because the operation was a read, or an
-    /// [update](Self::conflict) that is stored.
+    /// Returns the outcome of the failed write. Returns `None` if no write failed, because the operation was a read or
+    /// an [update](Self::conflict) that was stored.
     #[must_use]
     pub fn outcome(&self) -> Option<Outcome> {
         self.0.outcome
     }
 
-    /// Whether the same operation, with the same request id if it writes, may be sent again without a second effect.
+    /// Returns true if retrying the operation can't apply it twice. A write must be retried with the same request ID.
     #[must_use]
     pub fn is_safe_to_retry(&self) -> bool {
-        // Without a detail: reads always are, and writes because the client gives each a request id.
+        // Without a detail, retrying is safe: reads have no effect, and every write has a request ID.
         self.detail().is_none_or(|detail| detail.safe_to_retry)
     }
 
-    /// How long the server asks to wait before another attempt.
+    /// Returns the delay that the server requested before a retry.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         self.detail()?.retry_after?.try_into().ok()
     }
 
-    /// With `TooManySiblings`, `Conflict` and `KeyExists`: covers what is stored, so that a put with it resolves. With
-    /// `TypeMismatch`: for a delete.
+    /// Returns the context that covers the stored state. After `TooManySiblings`, `Conflict` or `KeyExists`, a put with
+    /// this context resolves the conflict. After `TypeMismatch`, use it to delete the key.
     #[must_use]
     pub fn context(&self) -> Option<Context> {
         if let Some(conflict) = self.conflict() {
@@ -138,32 +137,33 @@ impl Error {
             .map(|detail| Context::from_bytes(detail.context.clone()))
     }
 
-    /// The versions that an update could not make into one; `None` for every other failure.
+    /// Returns the siblings that an update could not resolve, or `None` for any other failure.
     #[must_use]
     pub fn conflict(&self) -> Option<&UnresolvedConflict> {
         self.0.conflict.as_ref()
     }
 
-    /// How many times the operation was tried.
+    /// Returns the number of attempts that were made.
     #[must_use]
     pub fn attempts(&self) -> u32 {
         self.0.attempts
     }
 
-    /// The identity of the write that failed: for [`Client::write_outcome`](crate::Client::write_outcome), or to send it
-    /// again. That of the batch if a batch failed as a whole; `None` for reads, and for what never became a write.
+    /// Returns the request ID of the failed write, which you can use to retry it or to call
+    /// [`Client::write_outcome`](crate::Client::write_outcome). If a whole batch failed, this is the batch's ID.
+    /// Returns `None` for reads and for operations that failed before they had a write to send.
     #[must_use]
     pub fn request_id(&self) -> Option<RequestId> {
         self.0.request_id
     }
 
-    /// The endpoint of the last attempt; `None` if there was none.
+    /// Returns the endpoint of the last attempt, or `None` if no endpoint was used.
     #[must_use]
     pub fn endpoint(&self) -> Option<&str> {
         self.0.endpoint.as_deref()
     }
 
-    /// Whether the connection failed, rather than the operation.
+    /// Returns true if the connection failed, rather than the operation.
     pub(crate) fn is_broken_connection(&self) -> bool {
         self.0.broken
     }
@@ -172,7 +172,7 @@ impl Error {
         self.0.transient
     }
 
-    /// A failure that the client found before anything was sent.
+    /// Creates an error that the client detected before sending anything.
     pub(crate) fn local(kind: Kind, code: Code, message: impl Into<String>) -> Self {
         Self(Box::new(Inner {
             code,
@@ -190,39 +190,37 @@ impl Error {
         }))
     }
 
-    /// An argument that cannot be sent.
     pub(crate) fn invalid(kind: Kind, reason: ErrorReason, message: impl Into<String>) -> Self {
         let mut error = Self::local(kind, Code::InvalidArgument, message);
         error.0.reason = reason;
         error
     }
 
-    /// No endpoint could be reached, so nothing was sent.
+    /// Creates the error for when no endpoint was reachable, so nothing was sent.
     pub(crate) fn unreachable(kind: Kind, message: impl Into<String>) -> Self {
         let mut error = Self::local(kind, Code::Unavailable, message);
         error.0.transient = true;
         error
     }
 
-    /// The operation came over a stream that was opened with an earlier token, and the node has refused it.
+    /// Creates the error for an operation that was rejected because its stream was opened with an outdated token.
     pub(crate) fn earlier_token(kind: Kind, endpoint: &str) -> Self {
-        let mut error = Self::unreachable(kind, "the stream was opened with an earlier token");
+        let mut error = Self::unreachable(kind, "the stream was opened with an outdated token");
         error.0.endpoint = Some(endpoint.to_owned());
         error
     }
 
-    /// The time was over before an answer came.
     pub(crate) fn timed_out(kind: Kind, endpoint: &str) -> Self {
-        let message = format!("no answer from {endpoint} in time");
+        let message = format!("timed out waiting for a response from {endpoint}");
         let mut error = Self::local(kind, Code::DeadlineExceeded, message);
         error.0.outcome = kind.outcome(Outcome::Unknown);
         error.0.endpoint = Some(endpoint.to_owned());
         error
     }
 
-    /// The connection went away before an answer came.
+    /// Creates the error for a connection that was lost before the response arrived.
     pub(crate) fn disconnected(kind: Kind, endpoint: &str, cause: &str) -> Self {
-        let message = format!("the connection to {endpoint} broke: {cause}");
+        let message = format!("lost the connection to {endpoint}: {cause}");
         let mut error = Self::unreachable(kind, message);
         error.0.outcome = kind.outcome(Outcome::Unknown);
         error.0.endpoint = Some(endpoint.to_owned());
@@ -230,11 +228,11 @@ impl Error {
         error
     }
 
-    /// An update that ended with several versions.
+    /// Creates the error for an update that ended with unresolved siblings.
     pub(crate) fn unresolved(message: &str, conflict: UnresolvedConflict) -> Self {
         let mut error = Self::local(Kind::Write, Code::FailedPrecondition, message);
         if conflict.applied {
-            // The write is known to have happened: neither outcome of a failed one is true.
+            // The write was applied, so neither `NotApplied` nor `Unknown` is accurate.
             error.0.outcome = None;
         }
         error.0.reason = ErrorReason::Conflict;
@@ -242,10 +240,10 @@ impl Error {
         error
     }
 
-    /// The failure of what followed an update's own write, which is applied: neither outcome of a failed write is true.
+    /// Marks a failure that occurred after the update's own write was applied. Such an error has no outcome.
     pub(crate) fn after_applied(mut self, conflict: UnresolvedConflict) -> Self {
         self.0.message = format!(
-            "the update is applied, but what raced it is not resolved: {}",
+            "the update was applied, but its siblings could not be resolved: {}",
             self.0.message
         );
         self.0.outcome = None;
@@ -253,14 +251,15 @@ impl Error {
         self
     }
 
-    /// The failure of an update whose writes were all refused, because others came first. `read` is what the update read
-    /// last. The context of the refusal would not do, because it covers what the update has not read.
+    /// Marks the failure of an update whose writes all lost to concurrent writes. `read` is the state that the update
+    /// last read. The context in the rejection is unsafe to use, because it covers versions that the update has not
+    /// read.
     pub(crate) fn after_lost_races(mut self, read: UnresolvedConflict) -> Self {
         self.0.conflict = Some(read);
         self
     }
 
-    /// What the server, or the transport, said of a call.
+    /// Converts a status from the server or the transport.
     pub(crate) fn from_status(kind: Kind, endpoint: &str, status: Status) -> Self {
         if status::is_local_timeout(&status) {
             return Self::timed_out(kind, endpoint);
@@ -270,7 +269,7 @@ impl Error {
         let refused = broken && status::is_refused_connection(&status);
         let message = if broken {
             format!(
-                "the connection to {endpoint} broke: {}",
+                "lost the connection to {endpoint}: {}",
                 status::innermost(&status)
             )
         } else {
@@ -278,7 +277,8 @@ impl Error {
         };
         let mut error = Self::failed(kind, status.code(), message, detail);
         if broken {
-            // What other gRPC libraries call it; tonic says UNKNOWN, CANCELLED or INTERNAL by how the connection broke.
+            // Match other gRPC libraries. tonic reports UNKNOWN, CANCELLED or INTERNAL, depending on how the connection
+            // broke.
             error.0.code = Code::Unavailable;
             error.0.transient = true;
             error.0.broken = true;
@@ -291,7 +291,7 @@ impl Error {
         error
     }
 
-    /// What the server said of one item of a batch or a pipeline.
+    /// Converts the status of one item in a batch or pipeline.
     pub(crate) fn from_item(kind: Kind, endpoint: &str, status: proto::ItemStatus) -> Self {
         let code = Code::from_i32(status.code);
         let mut error = Self::failed(kind, code, status.message, status.detail);
@@ -331,7 +331,7 @@ impl Error {
         }))
     }
 
-    /// Others hold a lock, and went on holding it while it was tried so often. `context` covers what they have put.
+    /// Creates the error for a lock that is still held after `tries` attempts. `context` covers the holder's value.
     pub(crate) fn held_by_others(message: String, context: &Context, tries: u32) -> Self {
         let detail = ErrorDetail {
             reason: ErrorReason::KeyExists.into(),
@@ -344,20 +344,21 @@ impl Error {
             .after(tries, false)
     }
 
-    /// The same, of a stream that has delivered a message. A node ends a stream when its token expires, so such a stream is
-    /// reopened with the current token. A token that is rejected before the first message is a permanent failure.
+    /// Marks the failure of a stream that has delivered a message. A node ends a stream when its token expires, so such
+    /// a stream is reopened with the current token. A token that is rejected before the first message is a permanent
+    /// failure.
     pub(crate) fn after_delivery(mut self) -> Self {
         self.0.transient |= self.0.code == Code::Unauthenticated;
         self
     }
 
-    /// The same, of the write with this id.
+    /// Attaches the request ID of the failed write.
     pub(crate) fn of(mut self, request_id: Option<RequestId>) -> Self {
         self.0.request_id = request_id;
         self
     }
 
-    /// The error of the whole operation, of which this was the last attempt.
+    /// Turns the error of the last attempt into the error of the whole operation.
     pub(crate) fn after(mut self, attempts: u32, an_attempt_is_unknown: bool) -> Self {
         self.0.attempts = attempts;
         if an_attempt_is_unknown && self.0.outcome.is_some() {

@@ -1,4 +1,4 @@
-//! Counters of which everything counts once, however often it has to be sent.
+//! Exact counters, which count each addition once no matter how often it is retried.
 
 use std::mem;
 
@@ -10,18 +10,18 @@ use crate::error::Error;
 use crate::field::Field;
 use crate::proto::{ErrorReason, MergedValue, RunningTotal, UpdateResponse, change::Change};
 
-/// What the counter in the store knows of a [`Counter`](crate::Counter) that is exact.
+/// The client's copy of the row that the server keeps for an exact [`Counter`](crate::Counter).
 pub(crate) struct Row {
     writer_id: Bytes,
     sequence: u64,
-    /// All that was counted for certain.
+    /// The sum of all additions that definitely count.
     total: i64,
-    /// More may have been counted, by a call that failed. The next one that succeeds leaves its part out.
+    /// True if a failed call may have added more. The next successful call removes that amount.
     unsettled: bool,
 }
 
-/// Adds by a running total: all that was added so far. There is one call at a time. `given_up` was counted for callers
-/// who did not wait for the answer, and is left out from now on.
+/// Adds `amount` by sending the running total of all additions so far. Only one call runs at a time. `given_up` was
+/// applied for callers that stopped waiting, and is subtracted from the total.
 pub(crate) async fn add(
     field: &Field,
     row: &Mutex<Option<Row>>,
@@ -38,7 +38,8 @@ pub(crate) async fn add(
     }
     let mut is_new = false;
     loop {
-        // A total has 64 bits, so another row goes on. But only this one can leave out what may have been counted in it.
+        // Start a new row if the 64-bit total would overflow. An unsettled row must be corrected first, because no
+        // other row can remove its uncertain additions.
         let usable = |row: &Row| row.unsettled || row.total.checked_add(amount).is_some();
         let row = match known.take().filter(usable) {
             Some(row) => row,
@@ -54,7 +55,7 @@ pub(crate) async fn add(
         if error.reason() != ErrorReason::WriterExpired {
             return Err(error);
         }
-        // A new row could not leave out what may have been counted, so the caller has to hear of it.
+        // A new row can't remove uncertain additions from the old one, so the caller must get the error.
         let is_final = is_new || row.unsettled;
         *known = None;
         if is_final {
@@ -72,7 +73,7 @@ impl Row {
             sequence: self.sequence,
             total,
         });
-        // Also if nobody waits for the answer any more.
+        // Set the flag before sending, in case this future is dropped.
         let before = mem::replace(&mut self.unsettled, true);
         let sent = field.update(change).await;
         match &sent {

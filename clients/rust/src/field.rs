@@ -1,4 +1,4 @@
-//! One field of a key whose value merges by itself, and what all types of such values have in common.
+//! A field of a CRDT key, and the code that all data types share.
 
 use std::future::Future;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::operation::wire_duration;
 use crate::proto::{self, MergedValue, change::Change, version::Body};
 use crate::{Client, Context, ReadOptions, RequestId, WriteOptions, retry, status};
 
-/// One field of a key, and how its changes are written.
+/// A field of a key, with the options for reading and changing it.
 #[derive(Clone)]
 pub(crate) struct Field {
     pub(crate) client: Client,
@@ -37,7 +37,7 @@ impl Field {
         }
     }
 
-    /// Makes the change, and answers with the field as it is then.
+    /// Applies the change and returns the field's resulting value.
     pub(crate) async fn change(&self, change: Change) -> Result<MergedValue, Error> {
         self.shown(self.update(change).await?).await
     }
@@ -69,11 +69,11 @@ impl Field {
         Ok(updated)
     }
 
-    /// The field as it was after a change.
+    /// Returns the field's value after a change.
     pub(crate) async fn shown(&self, updated: proto::UpdateResponse) -> Result<MergedValue, Error> {
         match updated.value {
             Some(value) => Ok(self.field_of(value)),
-            // It is too large for the answer to a change.
+            // The value was too large to include in the response.
             None => self.read_since(Some(updated.context)).await,
         }
     }
@@ -99,7 +99,7 @@ impl Field {
                     None => MergedValue::default(),
                     Some(Some(Body::Merged(value))) => value,
                     Some(_) => {
-                        let message = "the key holds a value that was put: read it with get";
+                        let message = "the key holds a plain value, not a CRDT: read it with get";
                         return Err(status::type_mismatch(message, response.context));
                     }
                 };
@@ -111,7 +111,7 @@ impl Field {
         Ok(self.field_of(value))
     }
 
-    /// Sends a request until it is answered. `send` is told the time that is left, and whether it was sent before.
+    /// Sends a request with retries. `send` receives the remaining time and whether the attempt is a retry.
     async fn call<A, F>(
         &self,
         kind: Kind,
@@ -160,29 +160,29 @@ fn timed<R>(message: R, timeout: Duration) -> tonic::Request<R> {
     request
 }
 
-/// The options of a type, which has a `field` and makes itself anew `with` another one.
+/// Defines the option setters of a data type. The type needs a `field` member and a `with` method that replaces it.
 macro_rules! data_type {
     ($name:ident) => {
         impl $name {
-            /// The field of the key, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default:
-            /// the key's own value.
+            /// Selects a nested field by its path, outermost name first. A path has up to 8 names of 1 to 255 bytes
+            /// each. The default is the key's top-level value.
             pub fn path<N: Into<String>>(self, path: impl IntoIterator<Item = N>) -> Self {
                 let path = path.into_iter().map(Into::into).collect();
                 self.with(|field| $crate::field::Field { path, ..field })
             }
 
-            /// How long the value lives if a change creates it. Default: as the bucket says.
+            /// Sets the TTL that applies if a change creates the value. Defaults to the bucket's setting.
             pub fn ttl(self, ttl: std::time::Duration) -> Self {
                 let ttl = Some(ttl);
                 self.with(|field| $crate::field::Field { ttl, ..field })
             }
 
-            /// How to read. Default: [`ClientBuilder::read_options`](crate::ClientBuilder::read_options).
+            /// Sets the read options. Defaults to [`ClientBuilder::read_options`](crate::ClientBuilder::read_options).
             pub fn read_options(self, read: $crate::ReadOptions) -> Self {
                 self.with(|field| $crate::field::Field { read, ..field })
             }
 
-            /// How to write. Each change has a request id of its own in any case. Default:
+            /// Sets the write options. Each change always gets its own request ID. Defaults to
             /// [`ClientBuilder::write_options`](crate::ClientBuilder::write_options).
             pub fn write_options(self, write: $crate::WriteOptions) -> Self {
                 self.with(|field| $crate::field::Field { write, ..field })

@@ -1,7 +1,8 @@
-//! A client of [Kindred](https://github.com/kindred-db/kindred), a Dynamo-style key-value store made for gRPC.
+//! A client for [Kindred](https://github.com/kindred-db/kindred), a Dynamo-style key-value store built on gRPC.
 //!
-//! A key holds one value, or several that raced: the store keeps them as siblings until somebody resolves them, and every
-//! answer carries the [`Context`] with which the next write supersedes exactly what it has seen.
+//! A key holds one value, or several values that were written concurrently. Kindred keeps concurrent values as siblings
+//! until a client resolves them. Every response includes a [`Context`]. Pass it to the next write to replace exactly
+//! the versions that you have seen.
 //!
 //! ```no_run
 //! use kindred_client::{Client, GetResult};
@@ -15,8 +16,8 @@
 //!         client.put("default", "cart", cart).context(&found.context).await?;
 //!     }
 //!     GetResult::Conflict(conflict) => {
-//!         // Make one of all: a put with this context replaces them.
-//!         println!("{:?} raced", conflict.versions);
+//!         // Merge the versions, and put the result with `conflict.context`.
+//!         println!("siblings: {:?}", conflict.versions);
 //!     }
 //!     GetResult::Absent(absent) => {
 //!         client.put("default", "cart", "milk").context(&absent.context).await?;
@@ -26,27 +27,28 @@
 //! # }
 //! ```
 //!
-//! - [`Client::update`] is that loop, with a [`Resolver`] for what raced.
-//! - [`Client::counter`], [`Client::set`] and others change values that merge by themselves.
-//! - [`Client::lock`], and [`Put::only_if`] for writes under a condition, need a linearizable bucket.
-//! - [`Client::session`] reads its own writes and never goes back, at any level.
-//! - [`Client::pipeline`] has many operations in flight over one stream.
-//! - [`Client::batch_get`] and [`Client::batch_write`] carry up to 1,000 items in one call.
-//! - [`Client::scan`] finds keys, and [`Client::watch`] follows what changes.
-//! - [`ClientBuilder::direct_routing`] sends each key to a node that keeps it.
+//! - [`Client::update`] runs this read-modify-write cycle for you, and merges siblings with a [`Resolver`].
+//! - [`Client::counter`], [`Client::set`] and similar methods access CRDTs, whose changes merge automatically.
+//! - [`Client::lock`] and [`Put::only_if`] provide locks and conditional writes in linearizable buckets.
+//! - [`Client::session`] guarantees read-your-writes and monotonic reads at any consistency level.
+//! - [`Client::pipeline`] keeps many operations in flight on one stream.
+//! - [`Client::batch_get`] and [`Client::batch_write`] send up to 1,000 items in one call.
+//! - [`Client::scan`] lists keys, and [`Client::watch`] streams their changes.
+//! - [`ClientBuilder::direct_routing`] sends each request directly to a replica of its key.
 //!
 //! # Failures
 //!
-//! Every write carries a random [`RequestId`], so that the client may send it again without it counting twice. It does so
-//! where the failure may be gone the next time, with another endpoint each time, within [`ClientBuilder::timeout`] and
-//! [`ClientBuilder::attempts`]. What is left is an [`Error`], whose [`outcome`](Error::outcome) says whether a write was
-//! certainly not applied or may have been.
+//! Every write has a random [`RequestId`], so the client can retry it without applying it twice. The client retries
+//! transient failures on a different endpoint each time, within the limits of [`ClientBuilder::timeout`] and
+//! [`ClientBuilder::attempts`]. If the operation still fails, it returns an [`Error`], whose
+//! [`outcome`](Error::outcome) indicates whether a write was definitely not applied or may have been applied.
 //!
-//! Operations are cancelled by dropping their future. A write that had been sent may happen all the same.
+//! To cancel an operation, drop its future. A write that was already sent may still be applied.
 //!
 //! # Features
 //!
-//! - `tls` (off by default): encrypted connections by rustls, `ClientBuilder::tls`.
+//! - `tls` (off by default) enables `ClientBuilder::tls`, which encrypts connections with rustls.
+
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod answer;
@@ -115,7 +117,7 @@ pub use value::Value;
 pub use version::{Context, Dot, Stamp, VectorClock, Version};
 pub use watch::{Watch, WatchEvent, WatchEvents};
 
-/// The code in README.md is compiled with the documentation tests.
+/// Compiles the code in README.md as part of the doc tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

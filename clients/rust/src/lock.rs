@@ -17,10 +17,10 @@ use crate::{
     Handoff, PutResult, WriteOptions,
 };
 
-/// Waits for a lock, and takes it. Made by [`Client::lock`]; `.await` carries it out, and fails with
-/// [`ErrorReason::KeyExists`] if others hold the lock for too long.
+/// A request to acquire a lock, created by [`Client::lock`]. Use `.await` to run it. It fails with
+/// [`ErrorReason::KeyExists`] if another client still holds the lock when the wait ends.
 #[derive(Clone, Debug)]
-#[must_use = "a lock is not taken until it is awaited"]
+#[must_use = "a lock is not acquired until it is awaited"]
 pub struct Acquire {
     client: Client,
     bucket: String,
@@ -42,19 +42,20 @@ impl Acquire {
         }
     }
 
-    /// After how long others get the lock of a holder that is gone. Default: 10 s.
+    /// Sets how long the lock stays held after its holder stops renewing it. The default is 10 seconds.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
         self
     }
 
-    /// How long to wait for others, including through node restarts; zero: tries once. Default: forever.
+    /// Sets how long to wait for the lock, including through node restarts. Zero makes a single attempt. By default,
+    /// there is no limit.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);
         self
     }
 
-    /// Who holds the lock, for people to read. Default: the name of the host and the id of the process.
+    /// Sets a human-readable name for the holder. The default is the host name and process ID.
     pub fn holder(mut self, name: impl Into<String>) -> Self {
         self.holder = Some(name.into());
         self
@@ -62,7 +63,7 @@ impl Acquire {
 
     async fn run(mut self) -> Result<Lock, Error> {
         if self.ttl.is_zero() {
-            let message = "the time to live of a lock is more than zero";
+            let message = "the TTL of a lock must be greater than zero";
             return Err(Error::invalid(
                 Kind::Write,
                 ErrorReason::InvalidRequest,
@@ -145,7 +146,7 @@ impl Acquire {
         }
     }
 
-    /// The lock, unless its lease started with an earlier put and has ended since.
+    /// Returns the lock, or `None` if an earlier put started its lease and the lease has since expired.
     async fn taken(
         &self,
         taken: PutResult,
@@ -177,7 +178,7 @@ enum Attempt {
     Held { context: Context, by: String },
 }
 
-/// Whether a node restart, a leader change or an overload can cause this failure.
+/// Returns true if a node restart, a leader change or an overload can cause this failure.
 fn is_worth_waiting(error: &Error, is_first_try: bool) -> bool {
     // If the first try reaches no node, the address or the TLS settings are probably wrong.
     if is_first_try && error.detail().is_none() && error.outcome() == Some(Outcome::NotApplied) {
@@ -195,12 +196,12 @@ impl IntoFuture for Acquire {
     }
 }
 
-/// A lock that is held until it is released or lost. Dropped without a release, it frees itself after its
-/// [time to live](Acquire::ttl).
+/// A lock that is held until it is released or lost. If you drop it without releasing it, it expires after its
+/// [TTL](Acquire::ttl).
 ///
-/// It is a key that its holder has put, and keeps alive. No clock of another machine counts: the holder stops working so long
-/// after it sent the last touch that succeeded, and the key expires later than that, because the servers count from when
-/// that touch came.
+/// The lock is a key that the holder puts and then renews with touches. Its safety doesn't depend on synchronized
+/// clocks. The holder measures the TTL from when it sent the last successful touch. The servers measure it from when
+/// that touch arrived, so the key expires after the holder has stopped.
 pub struct Lock {
     held: Arc<Held>,
     token: u64,
@@ -208,29 +209,30 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Greater than that of every earlier holder. Give it to whatever the lock protects, and let that refuse any token
-    /// smaller than one it has seen: a process that stood still does not know yet that its time is over.
+    /// Returns the fencing token, which is greater than that of every previous holder. Send it to the protected
+    /// resource, which should reject any token smaller than one it has seen. This guards against a paused process that
+    /// hasn't noticed yet that its lease expired.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.token
     }
 
-    /// Whether nobody else can hold the lock at this moment.
+    /// Returns true if the lease is still valid, so no other client can hold the lock right now.
     #[must_use]
     pub fn is_held(&self) -> bool {
         let until = *self.held.state.borrow();
         until.is_some_and(|until| Instant::now() < until)
     }
 
-    /// Waits until the lock is lost or released: stop the work that needs it.
+    /// Waits until the lock is lost or released. When it returns, stop any work that needs the lock.
     pub async fn lost(&self) {
         let mut state = self.held.state.subscribe();
         // The sender lives as long as this lock.
         let _ = state.wait_for(Option::is_none).await;
     }
 
-    /// Lets others have the lock. Harmless if it was lost. If it fails, the lock frees itself after its
-    /// [time to live](Acquire::ttl).
+    /// Releases the lock. This is safe to call if the lock was lost. If the release fails, the lock expires after its
+    /// [TTL](Acquire::ttl).
     pub async fn release(&self) -> Result<(), Error> {
         self.keeper.abort();
         let held = &self.held;
@@ -269,12 +271,12 @@ struct Held {
     name: Bytes,
     ttl: Duration,
     context: Context,
-    /// Until when nobody else can have the lock; `None`: it is lost or released.
+    /// The end of the lease. `None` if the lock was lost or released.
     state: watch::Sender<Option<Instant>>,
 }
 
 impl Held {
-    /// Prolongs the lock, and tells whether it is still held.
+    /// Renews the lease and returns whether the lock is still held.
     async fn touch(&self) -> Result<bool, Error> {
         let sent = Instant::now();
         let touched = self
@@ -299,9 +301,9 @@ impl Held {
     }
 }
 
-/// Touches the key in time, again and again, until the lock is lost.
+/// Renews the lease periodically until the lock is lost.
 async fn keep(held: Arc<Held>) {
-    // So long after the last touch that succeeded comes the next, so that two may fail.
+    // Renew often enough that two renewals can fail before the lease ends.
     let interval = held.ttl.mul_f64(0.3);
     let Some(until) = *held.state.borrow() else {
         return;
@@ -328,7 +330,7 @@ async fn keep(held: Arc<Held>) {
     held.state.send_replace(None);
 }
 
-/// How linearizable buckets write, whatever the client's other writes do.
+/// Returns the write options that linearizable buckets require, regardless of the client's defaults.
 fn exact() -> WriteOptions {
     WriteOptions::new()
         .consistency(ConsistencyLevel::Linearizable)
@@ -336,7 +338,7 @@ fn exact() -> WriteOptions {
         .durability(Durability::SyncQuorum)
 }
 
-/// Whether somebody has written the key since: the lock is no longer the holder's.
+/// Returns true if the key has been written since the lock was acquired, which means that the lock is lost.
 fn is_others(error: &Error) -> bool {
     matches!(
         error.reason(),

@@ -1,17 +1,17 @@
-//! Why endpoints could not be reached, for people: tonic passes on the words of rustls and the system.
+//! Turns the raw rustls and operating system errors that tonic returns into readable connection errors.
 
 const CERTIFICATE: &str = "the certificate of the node";
 
-/// Why there is no connection to one endpoint.
+/// The reason that one endpoint is not connected.
 pub(crate) struct NoConnection<'a> {
     address: &'a str,
     text: String,
-    /// It stays so until somebody changes a certificate, a clock or the settings of the client.
+    /// True if the failure will persist until an operator fixes a certificate, a clock or the client's settings.
     is_mistake: bool,
 }
 
 impl<'a> NoConnection<'a> {
-    /// `words`: how the last attempt to connect ended; `None`: there was none yet.
+    /// `words` is the error of the last connection attempt, or `None` if no attempt has finished.
     pub(crate) fn new(address: &'a str, words: Option<&str>) -> Self {
         let words = words.unwrap_or("still connecting");
         let mistake = mistake(words);
@@ -19,7 +19,7 @@ impl<'a> NoConnection<'a> {
         let text = mistake.unwrap_or_else(|| match words {
             _ if words.starts_with("Connection refused") => "connection refused".to_owned(),
             _ if words.contains("failed to lookup address") => {
-                "its name cannot be resolved".to_owned()
+                "the host name cannot be resolved".to_owned()
             }
             _ => words.to_owned(),
         });
@@ -31,16 +31,16 @@ impl<'a> NoConnection<'a> {
     }
 }
 
-/// What somebody has to put right. `None`: it is something else.
+/// Describes the TLS misconfiguration behind an error, or returns `None` if the error has another cause.
 fn mistake(words: &str) -> Option<String> {
-    // What rustls knows beyond that, as "(600 seconds in future)".
+    // Keep the detail that rustls appends, such as "(600 seconds in future)".
     let how_long = || words.rfind('(').map_or("", |start| &words[start..]);
     let text = if words.contains("InvalidContentType") {
-        "the port speaks plain text, and not TLS: leave tls out, or set up TLS on the node"
+        "the port speaks plain text, and not TLS: remove the tls option, or enable TLS on the node"
             .to_owned()
     } else if words.contains("UnknownIssuer") || words.contains("BadSignature") {
         format!(
-            "{CERTIFICATE} is signed by an authority that is not trusted here: give that of its cluster as ca_certificate"
+            "{CERTIFICATE} is signed by an authority that is not trusted here: pass the cluster's CA certificate as ca_certificate"
         )
     } else if words.contains("certificate expired") {
         format!(
@@ -53,16 +53,18 @@ fn mistake(words: &str) -> Option<String> {
             how_long()
         )
     } else if let Some((_, hosts)) = words.split_once("certificate not valid for name ") {
-        format!("{CERTIFICATE} is for another host: connect to one that it names (not {hosts})")
+        format!(
+            "{CERTIFICATE} is for another host: connect to a host that the certificate lists (not {hosts})"
+        )
     } else if words.contains("extended key usage") {
-        format!("{CERTIFICATE} was made for another use, such as that of a client")
+        format!("{CERTIFICATE} was made for another use, such as client authentication")
     } else {
         return None;
     };
     Some(text.trim_end().to_owned())
 }
 
-/// One sentence for all endpoints, with the reason that says most.
+/// Summarizes the failures of all endpoints in one sentence, using the most informative reason.
 pub(crate) fn sentence(problems: &[NoConnection<'_>]) -> String {
     let Some(told) = problems
         .iter()
@@ -78,7 +80,7 @@ pub(crate) fn sentence(problems: &[NoConnection<'_>]) -> String {
         .collect();
     let mut text = format!("no connection to {}: {}", told.address, told.text);
     if !others.is_empty() {
-        text = format!("{text}; nor to {}", others.join(", "));
+        text = format!("{text}; also unreachable: {}", others.join(", "));
     }
     text
 }
@@ -87,7 +89,7 @@ pub(crate) fn sentence(problems: &[NoConnection<'_>]) -> String {
 mod tests {
     use super::*;
 
-    /// The words of rustls; `clients/conformance` tries the real ones.
+    /// These strings are copied from rustls. `clients/conformance` tests the real errors.
     #[test]
     fn mistakes_are_named() {
         for (words, text) in [
@@ -136,7 +138,7 @@ mod tests {
             text.starts_with("no connection to b:1: the certificate"),
             "{text}"
         );
-        assert!(text.ends_with("; nor to a:1, c:1"), "{text}");
+        assert!(text.ends_with("; also unreachable: a:1, c:1"), "{text}");
         assert_eq!(
             sentence(&all[..1]),
             "no connection to a:1: connection refused"

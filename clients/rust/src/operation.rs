@@ -9,33 +9,34 @@ use crate::{
     RequestId, Strength, TouchResult, Value, WriteOptions,
 };
 
-/// What `.await` on an operation waits for. Dropping it cancels the operation; a write that was sent may still happen.
+/// The future of an operation. Dropping it cancels the operation, but a write that was sent may still be applied.
 pub type OperationFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
 
-/// Where operations are carried out: a [`Client`], a [`Session`](crate::Session) or a [`Pipeline`].
+/// A type that runs operations: a [`Client`], a [`Session`](crate::Session) or a [`Pipeline`].
 pub trait Target: Call + Clone + Send + Sync + 'static {}
 
 impl<T: Call + Clone + Send + Sync + 'static> Target for T {}
 
-/// Where operations are told what they follow on: everywhere but in a [`Session`](crate::Session), which knows by itself.
+/// A target whose operations accept an explicit context. A [`Session`](crate::Session) doesn't, because it tracks
+/// contexts automatically.
 pub trait Stateless {}
 
 impl Stateless for Client {}
 impl Stateless for Pipeline {}
 impl Stateless for Batched {}
 
-/// The place of the operations of a [batch](Client::batch_write), which is sent as a whole.
+/// The target of operations that are sent together in a [batch](Client::batch_write).
 #[derive(Clone, Copy, Debug)]
 pub struct Batched(());
 
-/// When a value expires that is there already: for `touch`.
+/// The new expiration that `touch` sets on an existing value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
-    /// This long after the write, by the clock of the node that coordinates it.
+    /// The value expires this long after the write, measured by the coordinator's clock.
     After(Duration),
-    /// At this time. A time already past makes the key read as absent at once.
+    /// The value expires at this time. A time in the past makes the key absent immediately.
     At(SystemTime),
-    /// Not at all.
+    /// The value never expires.
     Never,
 }
 
@@ -63,13 +64,14 @@ macro_rules! operation {
 macro_rules! write_options {
     ($name:ident) => {
         impl<T> $name<T> {
-            /// How to write, all of it. Default: [`ClientBuilder::write_options`](crate::ClientBuilder::write_options).
+            /// Replaces all write options. Defaults to
+            /// [`ClientBuilder::write_options`](crate::ClientBuilder::write_options).
             pub fn options(mut self, options: WriteOptions) -> Self {
                 self.request.options = Some(options.into());
                 self
             }
 
-            /// How many replicas must acknowledge.
+            /// Sets how many replicas must acknowledge the write.
             pub fn consistency(mut self, strength: impl Into<Strength>) -> Self {
                 let options = WriteOptions::new().consistency(strength);
                 self.request.options.get_or_insert_default().strength =
@@ -77,11 +79,11 @@ macro_rules! write_options {
                 self
             }
 
-            /// The identity of the write: the same for every time it is sent. Default: a random one.
+            /// Sets the request ID, which must be the same for every retry of the write. The default is a random ID.
             pub fn request_id(mut self, id: impl Into<RequestId>) -> Self {
                 let options = self.request.options.get_or_insert_default();
                 options.request_id = id.into().into();
-                // Nobody but the caller knows whether it was sent before.
+                // A caller that supplies the ID may have sent the write before.
                 options.retry = Some(true);
                 self
             }
@@ -89,7 +91,7 @@ macro_rules! write_options {
     };
 }
 
-/// Reads a key. Made by `get`; `.await` carries it out.
+/// A read of one key, created by `get`. Use `.await` to run it.
 #[derive(Clone)]
 #[must_use = "an operation does nothing until it is awaited"]
 pub struct Get<T> {
@@ -108,13 +110,13 @@ impl<T> Get<T> {
         Self { target, request }
     }
 
-    /// How to read, all of it. Default: [`ClientBuilder::read_options`](crate::ClientBuilder::read_options).
+    /// Replaces all read options. Defaults to [`ClientBuilder::read_options`](crate::ClientBuilder::read_options).
     pub fn options(mut self, options: ReadOptions) -> Self {
         self.request.options = Some(options.into());
         self
     }
 
-    /// How many replicas must answer.
+    /// Sets how many replicas must respond.
     pub fn consistency(mut self, strength: impl Into<Strength>) -> Self {
         let options = ReadOptions::new().consistency(strength);
         self.request.options.get_or_insert_default().strength =
@@ -124,14 +126,14 @@ impl<T> Get<T> {
 }
 
 impl<T: Stateless> Get<T> {
-    /// The answer must include what this context covers.
+    /// Requires the result to include every write that `context` covers.
     pub fn min_context(mut self, context: &Context) -> Self {
         self.request.continue_from(context);
         self
     }
 }
 
-/// Stores a value. Made by `put`; `.await` carries it out.
+/// A write of one value, created by `put`. Use `.await` to run it.
 #[derive(Clone)]
 #[must_use = "an operation does nothing until it is awaited"]
 pub struct Put<T> {
@@ -153,20 +155,20 @@ impl<T> Put<T> {
         Self { target, request }
     }
 
-    /// The value expires this long after the write, by the clock of the node that coordinates it. Default: as the
-    /// bucket says.
+    /// Expires the value this long after the write, measured by the coordinator's clock. Defaults to the bucket's
+    /// setting.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.request.expiry = Some(put_request::Expiry::Ttl(wire_duration(ttl)));
         self
     }
 
-    /// The value expires at this time. One already past makes the key read as absent at once.
+    /// Expires the value at this time. A time in the past makes the key absent immediately.
     pub fn expire_at(mut self, time: SystemTime) -> Self {
         self.request.expiry = Some(put_request::Expiry::ExpireTime(time.into()));
         self
     }
 
-    /// The value expires when the one expires that it supersedes; of several, the latest.
+    /// Keeps the expiration of the replaced value. If the put replaces several values, it keeps the latest expiration.
     pub fn keep_expiry(mut self) -> Self {
         self.request.expiry = Some(put_request::Expiry::KeepExpiry(true));
         self
@@ -174,7 +176,7 @@ impl<T> Put<T> {
 }
 
 impl Put<Client> {
-    /// Stores the value only if the condition is true at that moment. For linearizable buckets.
+    /// Stores the value only if the condition is true when the write is applied. Requires a linearizable bucket.
     ///
     /// ```no_run
     /// # async fn example(client: kindred_client::Client) -> Result<(), kindred_client::Error> {
@@ -191,7 +193,7 @@ impl Put<Client> {
 }
 
 impl Put<Batched> {
-    /// A put for a [batch](Client::batch_write).
+    /// Creates a put for a [batch](Client::batch_write).
     pub fn of(bucket: impl Into<String>, key: impl AsRef<[u8]>, value: impl Into<Value>) -> Self {
         Self {
             target: Batched(()),
@@ -209,20 +211,20 @@ impl Put<Batched> {
 }
 
 impl<T: Stateless> Put<T> {
-    /// Supersedes exactly what this context covers.
+    /// Replaces exactly the versions that `context` covers.
     pub fn context(mut self, context: &Context) -> Self {
         self.request.continue_from(context);
         self
     }
 
-    /// What to do, without a context, with what is stored. Default: as the bucket says.
+    /// Sets how a put without a context treats the stored versions. Defaults to the bucket's setting.
     pub fn blind(mut self, mode: BlindWrite) -> Self {
         self.request.causality = Some(put_request::Causality::Blind(mode.into()));
         self
     }
 }
 
-/// Deletes a key. Made by `delete`; `.await` carries it out.
+/// A deletion of one key, created by `delete`. Use `.await` to run it.
 #[derive(Clone)]
 #[must_use = "an operation does nothing until it is awaited"]
 pub struct Delete<T> {
@@ -245,14 +247,14 @@ impl<T> Delete<T> {
 }
 
 impl Delete<Client> {
-    /// Deletes the key only if the condition is true at that moment. For linearizable buckets.
+    /// Deletes the key only if the condition is true when the write is applied. Requires a linearizable bucket.
     pub fn only_if(self, condition: Condition) -> OnlyIf<proto::DeleteRequest> {
         OnlyIf::new(self.target, self.request, condition)
     }
 }
 
 impl Delete<Batched> {
-    /// A delete for a [batch](Client::batch_write).
+    /// Creates a delete for a [batch](Client::batch_write).
     pub fn of(bucket: impl Into<String>, key: impl AsRef<[u8]>) -> Self {
         Self {
             target: Batched(()),
@@ -269,20 +271,20 @@ impl Delete<Batched> {
 }
 
 impl<T: Stateless> Delete<T> {
-    /// Deletes exactly what this context covers.
+    /// Deletes exactly the versions that `context` covers.
     pub fn context(mut self, context: &Context) -> Self {
         self.request.continue_from(context);
         self
     }
 
-    /// What to do, without a context, with what is stored. Default: as the bucket says.
+    /// Sets how a delete without a context treats the stored versions. Defaults to the bucket's setting.
     pub fn blind(mut self, mode: BlindWrite) -> Self {
         self.request.causality = Some(delete_request::Causality::Blind(mode.into()));
         self
     }
 }
 
-/// Changes when a key expires, and nothing else. Made by `touch`; `.await` carries it out.
+/// A change to a key's expiration, created by `touch`. Use `.await` to run it.
 #[derive(Clone)]
 #[must_use = "an operation does nothing until it is awaited"]
 pub struct Touch<T> {
@@ -310,14 +312,14 @@ impl<T> Touch<T> {
 }
 
 impl<T: Stateless> Touch<T> {
-    /// Touches only what this context covers.
+    /// Touches only the versions that `context` covers.
     pub fn context(mut self, context: &Context) -> Self {
         self.request.continue_from(context);
         self
     }
 }
 
-/// A duration as it goes over the wire; one that does not fit becomes the longest that does, which the server refuses.
+/// Converts a duration to its wire format. An out-of-range duration becomes the maximum, which the server rejects.
 pub(crate) fn wire_duration(duration: Duration) -> prost_types::Duration {
     duration.try_into().unwrap_or(prost_types::Duration {
         seconds: i64::MAX,

@@ -6,28 +6,28 @@ use crate::Context;
 use crate::error::{Error, Kind};
 use crate::proto::{self, ConflictMode, ConsistencyLevel, Durability, ErrorReason, Handoff};
 
-/// The identity of one logical write: 16 random bytes, the same for every time it is sent.
+/// The identifier of one logical write: 16 random bytes that stay the same across retries.
 ///
-/// The client gives one to every write. Choose it yourself where a write must count once beyond one call: across
-/// restarts of your process, or when another process takes over.
+/// The client assigns an ID to every write. Supply your own if a write must be applied only once across several calls,
+/// such as after your process restarts or another process takes over.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RequestId([u8; 16]);
 
 impl RequestId {
-    /// A new random id.
+    /// Returns a new random ID.
     #[must_use]
     pub fn random() -> Self {
         Self(rand::random())
     }
 
-    /// The bytes, for keeping.
+    /// Returns the ID as bytes, which you can store.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; 16] {
         &self.0
     }
 
-    /// The id of one item of a batch that has this one, as the server makes it: the position, exclusive-or the last four
-    /// bytes. So a batch that is given an id again counts once, item by item, even if it is sent in parts.
+    /// Derives the ID of a batch item as the server does: the last four bytes are combined with the index by XOR. If a
+    /// batch is retried with the same ID, each item is therefore applied once, even if the batch is sent in parts.
     pub(crate) fn of_item(self, index: u32) -> Self {
         Self((u128::from_be_bytes(self.0) ^ u128::from(index)).to_be_bytes())
     }
@@ -42,10 +42,10 @@ impl From<[u8; 16]> for RequestId {
 impl TryFrom<&[u8]> for RequestId {
     type Error = Error;
 
-    /// Takes up an id that was kept as bytes, which must be 16.
+    /// Restores an ID from exactly 16 bytes.
     fn try_from(bytes: &[u8]) -> Result<Self, Error> {
         let bytes = bytes.try_into().map_err(|_| {
-            let message = format!("a request id has 16 bytes, not {}", bytes.len());
+            let message = format!("a request ID must be 16 bytes long, got {}", bytes.len());
             Error::invalid(Kind::Write, ErrorReason::InvalidRequest, message)
         })?;
         Ok(Self(bytes))
@@ -64,12 +64,12 @@ impl From<RequestId> for Bytes {
     }
 }
 
-/// How many replicas of a key must answer before the client is answered.
+/// The number of replicas that must respond before an operation returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strength {
-    /// A named level.
+    /// A named consistency level.
     Level(ConsistencyLevel),
-    /// A number of replicas: 1 to N.
+    /// An exact number of replicas, from 1 to N.
     Replicas(u32),
 }
 
@@ -79,7 +79,7 @@ impl From<ConsistencyLevel> for Strength {
     }
 }
 
-/// How to read. What is left out is as the bucket says.
+/// Options for a read. Unset options default to the bucket's settings.
 ///
 /// ```
 /// use kindred_client::{ConsistencyLevel, ReadOptions};
@@ -88,7 +88,7 @@ impl From<ConsistencyLevel> for Strength {
 /// # let _ = quick;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[must_use = "options do nothing until they are given to an operation"]
+#[must_use = "options do nothing until they are passed to an operation"]
 pub struct ReadOptions {
     strength: Option<Strength>,
     min_context: Option<Context>,
@@ -98,53 +98,53 @@ pub struct ReadOptions {
 }
 
 impl ReadOptions {
-    /// As the bucket says.
+    /// Returns options that use the bucket's settings.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// How many replicas must answer.
+    /// Sets how many replicas must respond.
     pub fn consistency(mut self, strength: impl Into<Strength>) -> Self {
         self.strength = Some(strength.into());
         self
     }
 
-    /// The answer must include what this context covers: read your own writes, at any level.
+    /// Requires the result to include every write that `context` covers. This lets you read your own writes at any
+    /// consistency level.
     pub fn min_context(mut self, context: Context) -> Self {
         self.min_context = Some(context);
         self
     }
 
-    /// What to do when the key holds several versions. Default: all are answered.
+    /// Sets how to handle a key that has several versions. By default, the read returns all of them.
     pub fn on_conflict(mut self, mode: ConflictMode) -> Self {
         self.on_conflict = mode;
         self
     }
 
-    /// Leaves the data of the values out of the answer.
+    /// Omits the data of values from the response.
     pub fn omit_data(mut self) -> Self {
         self.omit_data = true;
         self
     }
 
-    /// Weaker levels that will do, in this order, if the one asked for cannot be met in time.
+    /// Sets weaker consistency levels to try, in order, if the requested level can't be met in time.
     pub fn fallback(mut self, levels: impl IntoIterator<Item = ConsistencyLevel>) -> Self {
         self.fallback = levels.into_iter().collect();
         self
     }
 
-    /// Refuses to leave out what an update has to see.
+    /// Rejects options that would hide data or versions from an update.
     pub(crate) fn check_complete(&self) -> Result<(), Error> {
         if self.omit_data || self.on_conflict == ConflictMode::PickLatest {
-            let message =
-                "an update reads whole values and all versions: no omit_data, no PICK_LATEST";
+            let message = "an update must read all data and versions, so it cannot use omit_data or PICK_LATEST";
             let reason = ErrorReason::InvalidRequest;
             return Err(Error::invalid(Kind::Write, reason, message));
         }
         Ok(())
     }
 
-    /// How many replicas must answer, and nothing else.
+    /// Resets every option except the consistency level.
     pub(crate) fn only_strength(self) -> Self {
         Self {
             strength: self.strength,
@@ -152,7 +152,7 @@ impl ReadOptions {
         }
     }
 
-    /// The same, with a level of its own only if these have none.
+    /// Sets the consistency level unless one is already set.
     pub(crate) fn or_consistency(mut self, level: ConsistencyLevel) -> Self {
         self.strength.get_or_insert(Strength::Level(level));
         self
@@ -179,9 +179,9 @@ impl From<ReadOptions> for proto::ReadOptions {
     }
 }
 
-/// How to write. What is left out is as the bucket says.
+/// Options for a write. Unset options default to the bucket's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[must_use = "options do nothing until they are given to an operation"]
+#[must_use = "options do nothing until they are passed to an operation"]
 pub struct WriteOptions {
     strength: Option<Strength>,
     handoff: Handoff,
@@ -190,30 +190,30 @@ pub struct WriteOptions {
 }
 
 impl WriteOptions {
-    /// As the bucket says.
+    /// Returns options that use the bucket's settings.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// How many replicas must acknowledge. Every write goes to all of them in any case.
+    /// Sets how many replicas must acknowledge the write. The write is always sent to all replicas.
     pub fn consistency(mut self, strength: impl Into<Strength>) -> Self {
         self.strength = Some(strength.into());
         self
     }
 
-    /// Whether nodes that stand in for absent replicas count.
+    /// Sets whether fallback nodes count toward the consistency level in place of unavailable replicas.
     pub fn handoff(mut self, handoff: Handoff) -> Self {
         self.handoff = handoff;
         self
     }
 
-    /// When an acknowledgement counts.
+    /// Sets how durable the write must be before an acknowledgment counts.
     pub fn durability(mut self, durability: Durability) -> Self {
         self.durability = durability;
         self
     }
 
-    /// The identity of the write. Default: a random one for each.
+    /// Sets the request ID. By default, each write gets a random ID.
     pub fn request_id(mut self, id: impl Into<RequestId>) -> Self {
         self.request_id = Some(id.into());
         self
@@ -223,7 +223,6 @@ impl WriteOptions {
         self.request_id
     }
 
-    /// The same, for another write.
     pub(crate) fn without_request_id(mut self) -> Self {
         self.request_id = None;
         self
@@ -242,7 +241,7 @@ impl From<WriteOptions> for proto::WriteOptions {
             handoff: options.handoff.into(),
             durability: options.durability.into(),
             request_id: options.request_id.map(Bytes::from).unwrap_or_default(),
-            // Nobody but the caller knows whether it was sent before.
+            // A caller that supplies the ID may have sent the write before.
             retry: options.request_id.map(|_| true),
         }
     }

@@ -21,21 +21,22 @@ use crate::request::{self, Call, Request};
 use crate::retry;
 use crate::{Client, Value, answer};
 
-/// A group of operations is sent when it has this many operations or bytes, or when the group before it is on its way.
+/// A group of operations is sent when it reaches either limit, or as soon as the previous group has been sent.
 const GROUP_OPERATIONS_MAX: usize = 1_000;
 const GROUP_BYTES_MAX: usize = 1024 * 1024;
 
-/// What the server takes in one message. A larger one would end the stream, and all other operations with it.
+/// The server's message size limit. A larger message would end the stream and fail all its operations.
 const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Many operations in flight over one stream to each endpoint: several times the throughput of operations that are sent
-/// one by one. What is waiting when a group has been sent goes together in the next.
+/// Keeps many operations in flight on one stream per endpoint, for several times the throughput of individual calls.
+/// Operations that queue up while one message is being sent go together in the next.
 ///
-/// Operations are answered in any order, and those on one key are not ordered either: await the first before the second.
-/// Each is retried as it would be alone. At most a number of them are in flight; more wait, and a producer that awaits
-/// its operations, a bounded number at a time, is thereby slowed down to what the cluster takes.
+/// Operations complete in any order, even on the same key. To order two operations, await the first before you start
+/// the second. Each operation is retried as if it had been sent individually. The number in flight is limited, and
+/// further operations wait. This applies backpressure to a producer that awaits a bounded number of operations at a
+/// time.
 ///
-/// Cheap to clone; all clones share the streams and the limit.
+/// Cloning is cheap. Clones share the streams and the limit.
 ///
 /// ```no_run
 /// use std::future::IntoFuture;
@@ -65,21 +66,21 @@ struct Inner {
     permits: Semaphore,
     /// The open stream of each endpoint.
     lanes: Mutex<HashMap<String, Lane>>,
-    /// What carries the streams; it ends with the pipeline.
+    /// The tasks that drive the streams. They are aborted when the pipeline is dropped.
     carriers: Mutex<JoinSet<()>>,
 }
 
-/// One stream.
+/// An open stream to one endpoint.
 struct Lane {
-    /// Where to queue operations for it.
+    /// The queue of operations to send.
     entries: mpsc::UnboundedSender<Entry>,
-    /// What it was opened with, or an earlier one.
+    /// The token that the stream was opened with, or an older one.
     token: Token,
 }
 
 type Token = Option<MetadataValue<Ascii>>;
 
-/// An operation that waits to be sent. The number of them is bounded by the permits.
+/// A queued operation. The permits bound the number of entries.
 struct Entry {
     operation: operation::Op,
     timeout: Duration,
@@ -90,7 +91,7 @@ type Waiter = oneshot::Sender<Result<OperationResult, Status>>;
 
 impl Pipeline {
     pub(crate) fn new(client: Client, in_flight: usize) -> Self {
-        // What `close` can take at once.
+        // `close` acquires all permits at once, and that count is a `u32`.
         let in_flight = in_flight.clamp(1, u32::MAX as usize);
         Self {
             inner: Arc::new(Inner {
@@ -131,7 +132,7 @@ impl Pipeline {
         Delete::new(self.clone(), request::key(bucket, key), options)
     }
 
-    /// Changes when a key expires.
+    /// Changes a key's expiration.
     pub fn touch(
         &self,
         bucket: impl Into<String>,
@@ -142,11 +143,11 @@ impl Pipeline {
         Touch::new(self.clone(), request::key(bucket, key), expiry, options)
     }
 
-    /// Waits until every operation that is in flight has ended, and takes no more: those fail as not applied.
+    /// Waits for all in-flight operations to finish and closes the pipeline. Later operations fail as not applied.
     pub async fn close(&self) {
         let inner = &*self.inner;
         let all = u32::try_from(inner.in_flight).unwrap_or(u32::MAX);
-        // Closed already, by another: that one waits for the operations, and so does this.
+        // This fails only if another call has closed the pipeline, and that call has waited for the operations.
         if let Ok(permits) = inner.permits.acquire_many(all).await {
             inner.permits.close();
             permits.forget();
@@ -166,7 +167,7 @@ impl Call for Pipeline {
         let key = request.key().clone();
         let operation = request.into_operation();
         if operation.encoded_len() > MESSAGE_BYTES_MAX {
-            let message = "the operation is larger than a message may be (4 MiB)";
+            let message = "the operation exceeds the maximum message size of 4 MiB";
             return Err(Error::invalid(R::KIND, ErrorReason::TooLarge, message).of(id));
         }
         let client = &inner.client;
@@ -223,8 +224,8 @@ fn disconnected(kind: Kind, connection: &Connection) -> Error {
 }
 
 impl Inner {
-    /// Queues an operation for the stream over this connection, which is opened if there is none. Also returns the token of
-    /// the stream.
+    /// Queues an operation on the connection's stream, opening the stream if necessary. Also returns the stream's
+    /// token.
     fn queue(
         &self,
         connection: &Connection,
@@ -246,7 +247,7 @@ impl Inner {
             None => entry,
         };
         let (sender, entries) = mpsc::unbounded_channel();
-        // Its receiver is still here.
+        // This can't fail, because the receiver is still in scope.
         let _ = sender.send(entry);
         let token = self.token();
         let lane = Lane {
@@ -260,14 +261,14 @@ impl Inner {
         (answered, token)
     }
 
-    /// What a stream would be opened with now.
+    /// Returns the token that a new stream would use.
     fn token(&self) -> Token {
         let authorization = self.client.inner.endpoints.authorization();
         authorization.value().ok().flatten()
     }
 
-    /// Whether the client has another token by now than this one, with which a stream was opened. Then operations take a new
-    /// stream, and the old one ends when it has answered all that it was sent.
+    /// Returns true if the client's token has changed since a stream was opened with `token`. In that case, later
+    /// operations use a new stream, and the old stream ends after its last response.
     fn has_renewed(&self, address: &str, token: Option<&MetadataValue<Ascii>>) -> bool {
         if self.token().as_ref() == token {
             return false;
@@ -295,11 +296,11 @@ impl fmt::Debug for Pipeline {
     }
 }
 
-/// Carries one stream: sends what is queued, in groups, and hands out the answers, until the stream ends or nobody can
-/// queue any more. What has no answer then is told why.
+/// Drives one stream. Sends queued operations in groups and delivers the responses until the stream ends or the queue
+/// closes. Then fails the remaining operations with the stream's status.
 async fn carry(connection: Connection, mut entries: mpsc::UnboundedReceiver<Entry>) {
     let waiting = Waiting::default();
-    // One group may wait while another is being written; that is when the next one grows.
+    // One group can wait while another is being written. The next group grows during that time.
     let (groups, requests) = mpsc::channel(1);
     let status = {
         let mut answers = pin!(read(&connection, requests, &waiting));
@@ -309,10 +310,10 @@ async fn carry(connection: Connection, mut entries: mpsc::UnboundedReceiver<Entr
             () = operations => answers.await,
         }
     };
-    // From here on operations are queued for another stream.
+    // Later operations go to a new stream.
     entries.close();
     while let Ok(entry) = entries.try_recv() {
-        // Whoever waits may have gone.
+        // The caller may have stopped waiting.
         let _ = entry.answer.send(Err(status.clone()));
     }
     for (_, waiter) in waiting.into_inner().unwrap_or_else(PoisonError::into_inner) {
@@ -320,7 +321,7 @@ async fn carry(connection: Connection, mut entries: mpsc::UnboundedReceiver<Entr
     }
 }
 
-/// Who waits for the answer to which operation on the stream.
+/// The callers that are waiting for a response, by operation ID.
 type Waiting = Mutex<HashMap<u64, Waiter>>;
 
 async fn write(
@@ -331,8 +332,8 @@ async fn write(
     let mut queued = Vec::with_capacity(GROUP_OPERATIONS_MAX);
     let mut next_id = 0;
     while entries.recv_many(&mut queued, GROUP_OPERATIONS_MAX).await > 0 {
-        // One message of answers wakes many callers, whose next operations are about to come: sent together they cost
-        // the node much less than one by one.
+        // One response message wakes many callers, which are about to queue their next operations. Yield so that those
+        // go in one message, which costs the node much less than separate messages.
         yield_now().await;
         while queued.len() < GROUP_OPERATIONS_MAX
             && let Ok(entry) = entries.try_recv()
@@ -343,7 +344,7 @@ async fn write(
         let mut bytes = 0;
         for entry in queued.drain(..) {
             if entry.answer.is_closed() {
-                // Cancelled while it was queued.
+                // The operation was canceled while it was queued.
                 continue;
             }
             let operation = Operation {
@@ -373,7 +374,7 @@ async fn write(
     }
 }
 
-/// Hands out the answers; tells why there are no more.
+/// Delivers responses until the stream ends, and returns the status that ended it.
 async fn read(
     connection: &Connection,
     requests: mpsc::Receiver<PipelineRequest>,
@@ -393,7 +394,7 @@ async fn read(
                 let mut waiting = lock(waiting);
                 for result in response.results {
                     if let Some(waiter) = waiting.remove(&result.id) {
-                        // Whoever waited may have gone.
+                        // The caller may have stopped waiting.
                         let _ = waiter.send(Ok(result));
                     }
                 }

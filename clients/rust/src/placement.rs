@@ -15,32 +15,34 @@ use crate::proto::{self, GetPlacementRequest, GetPlacementResponse};
 use crate::retry::{self, Budget};
 use crate::{Client, request};
 
-/// Tables are asked for again at most this often.
+/// The minimum interval between fetches of a bucket's table.
 const REFRESH_MIN: Duration = Duration::from_secs(1);
 
-/// An operation waits at most this long for the first table of its bucket, and at most half of the time that it has.
+/// The longest that an operation waits for its bucket's first table. It never waits more than half its remaining time.
 const FIRST_WITHIN: Duration = Duration::from_secs(1);
 
-/// Homes that are not connected by then are left to themselves.
+/// How long to wait for connections to the replicas before using a new table.
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 
-/// Partitions are numbered by at most this many bits.
+/// The maximum number of bits in a partition number.
 const PARTITION_BITS_MAX: u32 = 16;
 
-/// Where the keys of one bucket live: which nodes hold a replica of each.
+/// The placement table of a bucket, which maps each key to its replicas.
 pub struct Placement {
-    /// The version of the cluster layout that says so.
+    /// The version of the cluster map that the table comes from.
     topology_epoch: u64,
     partition_bits: u32,
     replication: usize,
     nodes: Vec<proto::PlacementNode>,
-    /// The homes of partition p, best first: `homes[p * replication..][..replication]`, indexes into `nodes`.
+    /// Indexes into `nodes`. The replicas of partition p, in preference order, are `homes[p *
+    /// replication..][..replication]`.
     homes: Vec<u32>,
 }
 
 impl Placement {
-    /// The place of a key on the ring, a number of 64 bits: xxh64 with seed 0 of the bucket, a zero byte, the key. Of a key in a group:
-    /// of the bucket, a byte 1, the length of the group as one byte, the group.
+    /// Returns the key's 64-bit position on the ring. This is the xxh64 hash, with seed 0, of the bucket, a zero byte
+    /// and the key. For a key in a group, the hash input is the bucket, the byte 1, the group's length as one byte, and
+    /// the group.
     #[must_use]
     pub fn token(bucket: &str, key: &[u8]) -> u64 {
         Self::token_of(&request::key(bucket, key))
@@ -49,7 +51,7 @@ impl Placement {
     fn token_of(key: &proto::Key) -> u64 {
         let mut name = request::bucket_name(&key.bucket).as_bytes().to_vec();
         if let Some(group) = &key.group {
-            // The server refuses a longer one.
+            // The server rejects longer group names.
             let length = u8::try_from(group.len()).unwrap_or(u8::MAX);
             name.extend_from_slice(&[1, length]);
             name.extend_from_slice(group);
@@ -60,12 +62,12 @@ impl Placement {
         XxHash64::oneshot(0, &name)
     }
 
-    /// The ids of the nodes that keep the key with this token, best first.
+    /// Returns the node IDs of the replicas for a token, in preference order.
     pub fn homes(&self, token: u64) -> impl Iterator<Item = &str> {
         self.home_nodes(token).map(|node| node.id.as_str())
     }
 
-    /// The version of the cluster layout that this is.
+    /// Returns the version of the cluster map that the table comes from.
     #[must_use]
     pub fn topology_epoch(&self) -> u64 {
         self.topology_epoch
@@ -127,21 +129,23 @@ impl fmt::Debug for Placement {
 impl TryFrom<GetPlacementResponse> for Placement {
     type Error = &'static str;
 
-    /// Refuses a table with holes, so that looking up cannot fail.
+    /// Rejects an incomplete table, so that lookups can't fail.
     fn try_from(response: GetPlacementResponse) -> Result<Self, &'static str> {
         let replication = response.replication as usize;
         if !response.hash.starts_with("xxh64") {
-            return Err("the keys are placed by a hash that this client does not know");
+            return Err(
+                "the placement table uses a hash function that this client does not support",
+            );
         }
         if response.partition_bits > PARTITION_BITS_MAX || replication == 0 {
-            return Err("the table of homes is out of bounds");
+            return Err("the placement table has an invalid partition count or replication factor");
         }
         if response.homes.len() != replication << response.partition_bits {
-            return Err("the table of homes is not complete");
+            return Err("the placement table is incomplete");
         }
         let known = |&node: &u32| (node as usize) < response.nodes.len();
         if !response.homes.iter().all(known) {
-            return Err("the table of homes names a node that is not there");
+            return Err("the placement table refers to an unknown node");
         }
         Ok(Self {
             topology_epoch: response.topology_epoch,
@@ -153,14 +157,14 @@ impl TryFrom<GetPlacementResponse> for Placement {
     }
 }
 
-/// The top bits of a token.
+/// Returns the partition number, which is the top `bits` bits of the token.
 fn partition(token: u64, bits: u32) -> usize {
     let number = token.checked_shr(u64::BITS - bits).unwrap_or(0);
     usize::try_from(number).expect("a partition has at most 16 bits")
 }
 
-/// Sends each key to one of its homes, by tables that are fetched when a bucket is first used, and again when an answer
-/// tells of another layout.
+/// Routes each key to one of its replicas. Fetches a bucket's table on first use, and again when a response reports a
+/// different map version.
 #[derive(Default)]
 pub(crate) struct Router {
     tables: Mutex<HashMap<String, Arc<Table>>>,
@@ -169,13 +173,13 @@ pub(crate) struct Router {
 #[derive(Default)]
 struct Table {
     placement: RwLock<Option<Arc<Placement>>>,
-    /// When it was asked for last. Locked while it is being fetched.
+    /// The time of the last fetch. The lock is held during a fetch.
     asked_at: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
 
 impl Router {
-    /// The first home of the key that is connected; `None`: any endpoint will do. Waits a moment for the bucket's first
-    /// table.
+    /// Returns the key's first connected replica, or `None` if the caller should use any endpoint. Waits briefly for
+    /// the bucket's first table.
     pub(crate) async fn home_of(
         &self,
         client: &Client,
@@ -185,7 +189,7 @@ impl Router {
         let table = self.table(&key.bucket);
         if table.placement().is_none() {
             table.fetch(client, &key.bucket);
-            // A node that does not answer must not cost the operation its time: without a table it costs a hop.
+            // Don't let an unresponsive node use up the deadline. Running without a table only costs an extra hop.
             let remaining = budget.deadline.saturating_duration_since(Instant::now());
             let _ = timeout(FIRST_WITHIN.min(remaining / 2), table.asked_at.lock()).await;
         }
@@ -197,8 +201,7 @@ impl Router {
             .find(|endpoint| endpoint.connection().is_some())
     }
 
-    /// Takes note of the layout that answered a key of this bucket: another one than that of the table has the table
-    /// fetched again.
+    /// Fetches the bucket's table again if a response reports a different map version.
     pub(crate) fn layout_seen(&self, client: &Client, bucket: &str, topology_epoch: u64) {
         let table = self.table(bucket);
         let is_other = |placement: Arc<Placement>| placement.topology_epoch != topology_epoch;
@@ -207,7 +210,7 @@ impl Router {
         }
     }
 
-    /// The addresses of all nodes that a table names.
+    /// Returns the addresses of the nodes in all tables.
     fn addresses(&self) -> HashSet<String> {
         let tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
         let placements = tables.values().filter_map(|table| table.placement());
@@ -231,8 +234,8 @@ impl Table {
         placement.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Fetches the table in the background, unless that is under way or was tried a moment ago. Without a table, or with
-    /// an old one, any endpoint will do: a failure costs a hop.
+    /// Fetches the table in the background, unless a fetch is in progress or was tried recently. Failures are ignored,
+    /// because a missing or stale table only costs an extra hop.
     fn fetch(self: &Arc<Self>, client: &Client, bucket: &str) {
         let Ok(mut asked_at) = Arc::clone(&self.asked_at).try_lock_owned() else {
             return;

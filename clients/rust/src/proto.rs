@@ -1,7 +1,7 @@
-//! The messages and stubs generated from `proto/kindred/v1`, complete and as they are on the wire.
+//! The messages and stubs generated from `proto/kindred/v1`, exactly as they appear on the wire.
 //!
-//! Everything the cluster offers can be reached through them: [`Client::transport`](crate::Client::transport) gives a
-//! connection to put a stub on. Their documentation is that of the proto files.
+//! Use them for RPCs that the client doesn't wrap. [`Client::transport`](crate::Client::transport) returns a connection
+//! for a stub. The documentation comes from the proto files.
 #![allow(
     missing_docs,
     rustdoc::all,
@@ -12,7 +12,7 @@
 
 include!("proto/kindred/v1/kindred.v1.rs");
 
-/// What `grpc-status-details-bin` holds.
+/// The message in the `grpc-status-details-bin` trailer.
 pub(crate) mod rpc {
     include!("proto/google/rpc/google.rpc.rs");
 }

@@ -9,55 +9,55 @@ use crate::options::RequestId;
 use crate::proto::{self, mutation, operation, operation_result};
 use crate::{Context, GetResult, PutResult, TouchResult, answer};
 
-/// Carries operations out. Cannot be named, and so not be implemented, outside of this crate.
+/// Runs operations. The trait is sealed: other crates can't name or implement it.
 pub trait Call {
-    /// Carries one out.
+    /// Runs one operation.
     fn call<R: Request>(self, request: R) -> impl Future<Output = Result<R::Answer, Error>> + Send;
 }
 
-/// An operation on one key, as it goes over the wire: by itself or in a pipeline.
+/// The wire form of a single-key operation, which is sent as a unary call or in a pipeline.
 pub trait Request: Clone + Send + Sync + 'static {
-    /// What the caller is given.
+    /// The result that the caller receives.
     type Answer: Answer;
 
-    /// Whether it reads or writes.
+    /// Whether the operation reads or writes.
     const KIND: Kind;
 
-    /// Which key.
+    /// Returns the operation's key.
     fn key(&self) -> &proto::Key;
 
-    /// Makes the operation start from what has been seen: a read answers no less, a write supersedes it.
+    /// Sets the causal context. A read returns at least the versions that it covers, and a write replaces them.
     fn continue_from(&mut self, seen: &Context);
 
-    /// Gives a write its identity, if it has none yet, and tells it; `None` for a read.
+    /// Returns the write's request ID, assigning one if necessary. Returns `None` for a read.
     fn identify(&mut self) -> Option<RequestId>;
 
-    /// Says of a write that it may have been applied already: a node that has forgotten it must not take it for new.
+    /// Marks a write as possibly applied already, so that a node that has forgotten it doesn't treat it as new.
     fn mark_retry(&mut self);
 
-    /// Sends it by itself.
+    /// Sends the request as a unary call.
     fn send(
         stub: Stub,
         request: tonic::Request<Self>,
     ) -> impl Future<Output = Result<Self::Answer, Status>> + Send;
 
-    /// Sends it in a pipeline.
+    /// Converts the request to a pipeline operation.
     fn into_operation(self) -> operation::Op;
 
-    /// The answer out of a pipeline; `None` if it is that of another kind of operation.
+    /// Converts a pipeline result. Returns `None` if the result belongs to a different kind of operation.
     fn answer(result: operation_result::Result) -> Option<Self::Answer>;
 }
 
-/// The answer to an operation on one key.
+/// The result of a single-key operation.
 pub trait Answer: Send + 'static {
-    /// Covers what the answer tells, and the write.
+    /// Returns the context that covers the versions that were read or written.
     fn seen(&self) -> &Context;
 
-    /// The layout of the cluster that the coordinator used; `None` if it did not say.
+    /// Returns the map version that the coordinator used, if the response includes it.
     fn topology_epoch(&self) -> Option<u64>;
 }
 
-/// `place`: a bucket, or a group in it.
+/// Builds a key. `place` is `bucket` or `bucket/group`.
 pub(crate) fn key(place: impl Into<String>, key: impl AsRef<[u8]>) -> proto::Key {
     let (bucket, group) = split_place(place.into());
     let key = Bytes::copy_from_slice(key.as_ref());
@@ -73,7 +73,8 @@ pub(crate) fn key(place: impl Into<String>, key: impl AsRef<[u8]>) -> proto::Key
     }
 }
 
-/// All keys of a group, or all of a bucket that have none. Others would come without the name of their group.
+/// Returns the range of all keys in a group, or of all ungrouped keys in a bucket. A bucket's range excludes grouped
+/// keys, because the caller would receive them without their group names.
 pub(crate) fn key_range(place: String) -> proto::KeyRange {
     let (bucket, group) = split_place(place);
     proto::KeyRange {
@@ -83,10 +84,10 @@ pub(crate) fn key_range(place: String) -> proto::KeyRange {
     }
 }
 
-/// The name of a bucket, and the group behind its first slash.
+/// Splits `bucket/group` at the first slash.
 ///
-/// With nothing behind the slash, the server refuses the name. Without that, a program that forgot the group would meet the keys
-/// that have none.
+/// A name with nothing after the slash is left intact, so the server rejects it. Otherwise, a program that passed an
+/// empty group by mistake would access the ungrouped keys.
 pub(crate) fn split_place(place: String) -> (String, Option<Bytes>) {
     if let Some((bucket, group)) = place.split_once('/')
         && !group.is_empty()
@@ -97,18 +98,18 @@ pub(crate) fn split_place(place: String) -> (String, Option<Bytes>) {
     (place, None)
 }
 
-/// The key as callers name it, beside its bucket or group.
+/// Returns the key's name within its bucket or group.
 pub(crate) fn own_name(key: Option<proto::Key>) -> Bytes {
     let key = key.unwrap_or_default();
     key.group_key.unwrap_or(key.key)
 }
 
-/// The name of a bucket: "" is another name of "default".
+/// Normalizes a bucket name. The empty string is an alias for "default".
 pub(crate) fn bucket_name(bucket: &str) -> &str {
     if bucket.is_empty() { "default" } else { bucket }
 }
 
-/// Gives the write a random id, unless it has one.
+/// Assigns a random request ID unless the write already has one.
 fn identify(options: &mut Option<proto::WriteOptions>) -> Option<RequestId> {
     let options = options.get_or_insert_default();
     if options.request_id.is_empty() {
@@ -121,7 +122,7 @@ fn mark(options: &mut Option<proto::WriteOptions>) {
     options.get_or_insert_default().retry = Some(true);
 }
 
-/// [`Request::mark_retry`], of an operation in a pipeline.
+/// Applies [`Request::mark_retry`] to a pipeline operation.
 pub(crate) fn mark_retry(operation: &mut operation::Op) {
     match operation {
         operation::Op::Get(_) => {}
@@ -132,7 +133,7 @@ pub(crate) fn mark_retry(operation: &mut operation::Op) {
     }
 }
 
-/// [`Request::mark_retry`], of an item of a batch.
+/// Applies [`Request::mark_retry`] to a batch item.
 pub(crate) fn mark_retried_mutation(mutation: &mut proto::Mutation) {
     match &mut mutation.op {
         Some(mutation::Op::Put(put)) => put.mark_retry(),

@@ -2,16 +2,17 @@ use std::collections::BTreeSet;
 
 use crate::{Value, Version};
 
-/// Makes the versions of a key that raced into one.
+/// Merges the siblings of a key into one value.
 ///
-/// Every closure `Fn(&[Version]) -> Option<Value>` is one. It is given at least two versions, sorted by dot, deletions
-/// among them; `None` deletes the key. Two clients may resolve the same conflict at the same time, and each other's
-/// results in turn, so the result should depend neither on the order nor on the grouping of the versions.
+/// Any closure of type `Fn(&[Version]) -> Option<Value>` is a resolver. It receives at least two versions, sorted by
+/// dot, which may include deletions. Returning `None` deletes the key. Two clients may resolve the same conflict
+/// concurrently and then resolve each other's results, so the result should not depend on the order or grouping of the
+/// versions.
 ///
 /// ```
 /// use kindred_client::{Resolver, Value, Version};
 ///
-/// /// Keeps the longest.
+/// /// Keeps the longest value.
 /// fn longest(versions: &[Version]) -> Option<Value> {
 ///     let values = versions.iter().filter_map(|version| version.value.as_ref());
 ///     values.max_by_key(|value| (value.data.len(), &value.data)).cloned()
@@ -20,7 +21,7 @@ use crate::{Value, Version};
 /// # takes(longest);
 /// ```
 pub trait Resolver: Send + Sync + 'static {
-    /// The one value that stands for all of them, or `None` to delete the key.
+    /// Returns the merged value, or `None` to delete the key.
     fn resolve(&self, versions: &[Version]) -> Option<Value>;
 }
 
@@ -33,7 +34,8 @@ where
     }
 }
 
-/// Keeps the version written last, by the clocks of the nodes; ties by dot. The other writes are lost.
+/// Keeps the version with the latest timestamp, breaking ties by dot. The timestamps come from the nodes' clocks. The
+/// other writes are lost.
 #[must_use]
 pub fn last_writer(versions: &[Version]) -> Option<Value> {
     versions
@@ -43,8 +45,8 @@ pub fn last_writer(versions: &[Version]) -> Option<Value> {
         .clone()
 }
 
-/// Keeps what any version holds, where values are sets in some encoding. Deletions count as empty; an element that one
-/// writer removed comes back if another, who raced, still had it.
+/// Returns a resolver that takes the union of values that encode sets. A deletion counts as an empty set. An element
+/// that one writer removed reappears if a concurrent writer still had it.
 ///
 /// ```
 /// use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! A stream of the server that goes on where it broke off, through another node if there is one.
+//! Server streams that resume after an interruption, on another node if one is available.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use crate::error::{Error, Kind};
 use crate::retry::{self, Attempts, Budget};
 use crate::{Client, Entry, GetResult, KeyState, proto, request};
 
-/// A call that can go on behind any of its messages.
+/// A streaming call that can resume after any of its messages.
 pub(crate) trait Resumable: Send + Sync + 'static {
     type Message: Send + 'static;
 
@@ -25,26 +25,26 @@ pub(crate) trait Resumable: Send + Sync + 'static {
         connection: &Connection,
     ) -> impl Future<Output = Result<Streaming<Self::Message>, Status>> + Send;
 
-    /// From now on it goes on behind this message. `false`: nothing more is to come.
+    /// Moves the resume position past `message`. Returns false if the stream is complete.
     fn advance(&mut self, message: &Self::Message) -> bool;
 }
 
-/// The items of one call after another. Dropping it ends the call.
+/// The items of a stream, across reconnections. Dropping it ends the current call.
 pub(crate) struct Items<M, T> {
-    /// Makes the calls, for as long as somebody takes items.
+    /// Makes the calls while the items are polled.
     driver: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     messages: mpsc::Receiver<Result<M, Error>>,
     split: fn(&mut M) -> Vec<T>,
-    /// Those of the last message that are still to be given out.
+    /// The items of the current message that have not been returned yet.
     left: vec::IntoIter<T>,
-    /// The message whose items are given out.
+    /// The message whose items are being returned.
     given: Option<M>,
-    /// The last message whose items are all used.
+    /// The last message whose items have all been consumed.
     pub(crate) used: Option<M>,
     reader: Arc<Reader>,
 }
 
-/// Whoever takes the items. The calls make no progress while they are busy with one.
+/// Tracks the consumer of the items. Calls make no progress while the consumer is processing an item.
 struct Reader {
     is_waiting: AtomicBool,
     returned_at: Mutex<Instant>,
@@ -60,7 +60,7 @@ impl Reader {
         }
     }
 
-    /// Whether they were busy at this time, and have come back.
+    /// Returns true if the consumer was busy at `time` and has since resumed polling.
     fn missed(&self, time: Instant) -> bool {
         *self
             .returned_at
@@ -71,7 +71,7 @@ impl Reader {
 }
 
 impl<M: Send + 'static, T> Items<M, T> {
-    /// `split` takes the items out of a message.
+    /// `split` extracts the items from a message.
     pub(crate) fn of<R>(client: Client, request: R, split: fn(&mut M) -> Vec<T>) -> Self
     where
         R: Resumable<Message = M>,
@@ -105,7 +105,7 @@ impl<M: Send + 'static, T> Items<M, T> {
             if let Some(item) = self.left.next() {
                 return Poll::Ready(Some(Ok(item)));
             }
-            // Only now: whoever stops at an item gets it again.
+            // Advance only on the next poll, so a consumer that stops at an item receives it again on resume.
             if let Some(message) = self.given.take() {
                 self.used = Some(message);
             }
@@ -133,7 +133,8 @@ impl<M: Send + 'static, T> Items<M, T> {
     }
 }
 
-/// Hands on the messages of one call after another. Ends with the last message, with an error, or when nobody takes them.
+/// Forwards messages, reopening the call after failures. Returns after the last message, on a permanent error, or when
+/// the receiver is dropped.
 async fn follow<R: Resumable>(
     client: Client,
     mut request: R,
@@ -176,7 +177,7 @@ async fn follow<R: Resumable>(
         };
         if !attempts.pause(&failure).await {
             let failure = failure.after(attempts.made().max(1), false);
-            // Nobody may be there any more to be told.
+            // The receiver may have been dropped.
             let _ = messages.send(Err(failure)).await;
             return;
         }

@@ -13,20 +13,20 @@ use crate::error::{Error, Kind, Outcome};
 const BACKOFF_FIRST: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// How often and for how long one operation is tried.
+/// The limits on an operation's attempts and duration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Budget {
     pub(crate) attempts: u32,
     pub(crate) deadline: Instant,
 }
 
-/// The state of one operation between its attempts, for those that do not fit [`run`].
+/// The retry state of an operation. Operations that can't use [`run`] use it directly.
 pub(crate) struct Attempts {
     kind: Kind,
     budget: Budget,
     backoff: Backoff,
     made: u32,
-    /// An attempt may have been applied. What a later one is told says nothing of that one.
+    /// True if any attempt may have been applied. The result of a later attempt doesn't rule that out.
     unknown: bool,
     failed_at: Option<String>,
 }
@@ -43,8 +43,8 @@ impl Attempts {
         }
     }
 
-    /// A connection for the next attempt: to the home of the key, if one is given and this is the first, else to the
-    /// next endpoint.
+    /// Returns a connection for the next attempt. The first attempt uses the given replica, if any. Otherwise, it uses
+    /// the next endpoint.
     pub(crate) async fn connection(
         &mut self,
         endpoints: &Endpoints,
@@ -86,7 +86,7 @@ impl Attempts {
         self.made < self.budget.attempts
     }
 
-    /// Waits until the next attempt may begin; `false`: there is none after this failure.
+    /// Waits for the retry delay. Returns false if the failure must not be retried.
     pub(crate) async fn pause(&mut self, failure: &Error) -> bool {
         if !failure.is_transient() || !self.are_left() {
             return false;
@@ -101,7 +101,7 @@ impl Attempts {
         true
     }
 
-    /// Waits until the next attempt may begin, or gives the failure back as that of the whole operation.
+    /// Waits for the retry delay, or returns the failure as the operation's final error.
     async fn again_after(&mut self, failure: Error) -> Result<(), Error> {
         self.unknown |= failure.outcome() == Some(Outcome::Unknown);
         if self.pause(&failure).await {
@@ -112,8 +112,8 @@ impl Attempts {
     }
 }
 
-/// Tries an operation until it succeeds, fails for good, or its budget is used up. `attempt` is told the time that is left,
-/// and whether an earlier one may have been applied.
+/// Retries an operation until it succeeds, fails permanently or exhausts its budget. `attempt` receives the remaining
+/// time and whether an earlier attempt may have been applied.
 pub(crate) async fn run<T, F>(
     kind: Kind,
     budget: Budget,
@@ -142,7 +142,7 @@ where
     }
 }
 
-/// Turns the failure of a call into an error, and leaves the endpoint out if its connection broke.
+/// Converts a call's status to an error, and takes the endpoint out of rotation if its connection broke.
 pub(crate) fn failure(kind: Kind, connection: &Connection, status: tonic::Status) -> Error {
     let error = Error::from_status(kind, connection.address(), status);
     if error.is_broken_connection() {

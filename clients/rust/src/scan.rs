@@ -1,4 +1,4 @@
-//! Finding the keys of a bucket, a group or a range.
+//! Scans of a bucket, a group or a key range.
 
 use std::fmt;
 use std::mem::take;
@@ -15,52 +15,54 @@ use crate::proto::{ScanRequest, ScanResponse};
 use crate::resumed::{Items, Resumable};
 use crate::{Client, Error, GetResult, ReadOptions, proto, request};
 
-/// A key with what it holds.
+/// A key and its state.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Entry {
-    /// Which key: for `get`, `delete` and all others, together with the bucket or the group that was searched.
+    /// The key. Pass it to `get`, `delete` and other methods together with the scanned or watched bucket or group.
     pub key: Bytes,
-    /// What it holds.
+    /// The key's state.
     pub state: KeyState,
-    /// A watch tells it again, because another replica is followed now: you may have had newer states of the key.
+    /// True if a watch is repeating this state because it switched replicas. You may already have seen newer states of
+    /// the key.
     pub replayed: bool,
 }
 
-/// What a scan or a watch tells of a key.
+/// The state of a key in a scan or watch.
 #[derive(Clone, Debug, PartialEq)]
 pub enum KeyState {
-    /// What `get` answers, with a report that says nothing.
+    /// The result that `get` would return, with an empty report.
     Plain(GetResult),
-    /// A counter, a set or another value that merges by itself: `count` is one of its fields.
+    /// A counter, a set or another CRDT. For example, a counter's value is in the `count` field.
     Merged(proto::MergedValue),
 }
 
-/// How far a scan is, with the parts of it before the token that it went on from.
+/// The progress of a scan. A resumed scan includes the progress before its resume token.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct ScanProgress {
-    /// How much of the bucket is done, from 0 to 1.
+    /// The fraction of the bucket that has been scanned, from 0 to 1.
     pub fraction: f64,
-    /// How many keys were found.
+    /// The number of keys found.
     pub keys: u64,
-    /// The bytes of these keys, and of their values if the scan gives them.
+    /// The size of those keys in bytes, including their values if the scan returns values.
     pub bytes: u64,
 }
 
-/// Which keys to find. Made by [`Client::scan`].
+/// A scan that has not started yet. Created by [`Client::scan`].
 #[derive(Clone)]
-#[must_use = "a scan does nothing until its results are taken"]
+#[must_use = "a scan does nothing until its results are polled"]
 pub struct Scan {
     client: Client,
     request: ScanRequest,
 }
 
 impl Client {
-    /// Finds the keys of a bucket or a group, or of a range of it, each once: those of a group in the order of their bytes, others in
-    /// no useful order. A scan is no snapshot: what is written meanwhile may be found or not. One of a bucket leaves its groups out.
+    /// Lists the keys of a bucket, a group or a range, returning each key once. Keys in a group come in byte order, and
+    /// other keys come in no useful order. A scan is not a snapshot, so it may or may not include concurrent writes. A
+    /// scan of a bucket excludes the keys in its groups.
     ///
-    /// When a node dies, the scan goes on through another one. It fails once that has not worked for
+    /// If a node fails, the scan resumes on another node. It fails if it can't resume within
     /// [`ClientBuilder::timeout`](crate::ClientBuilder::timeout).
     ///
     /// ```no_run
@@ -75,7 +77,7 @@ impl Client {
     pub fn scan(&self, bucket: impl Into<String>) -> Scan {
         let request = ScanRequest {
             range: Some(request::key_range(bucket.into())),
-            // All keys are read at one level, so that defaults for single keys do not count.
+            // A scan reads all keys at one level, so the defaults for single-key reads don't apply.
             options: Some(self.inner.read.clone().only_strength().into()),
             ..ScanRequest::default()
         };
@@ -87,49 +89,49 @@ impl Client {
 }
 
 impl Scan {
-    /// Only keys that begin with this.
+    /// Limits the scan to keys with this prefix.
     pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
         self.range().prefix = Bytes::copy_from_slice(prefix.as_ref());
         self
     }
 
-    /// Only this key and those after it, byte by byte.
+    /// Limits the scan to keys at or after `key` in byte order.
     pub fn start(mut self, key: impl AsRef<[u8]>) -> Self {
         self.range().start = Bytes::copy_from_slice(key.as_ref());
         self
     }
 
-    /// Only keys before this one.
+    /// Limits the scan to keys before `key` in byte order.
     pub fn end(mut self, key: impl AsRef<[u8]>) -> Self {
         self.range().end = Bytes::copy_from_slice(key.as_ref());
         self
     }
 
-    /// Ends after so many keys. Default: 0, no bound.
+    /// Stops after this many keys. The default, 0, means no limit.
     pub fn limit(mut self, keys: u64) -> Self {
         self.request.limit = keys;
         self
     }
 
-    /// The last key first. Only in a group: other keys come in no useful order.
+    /// Returns keys in descending order. This works only in a group, because other keys are unordered.
     pub fn reverse(mut self) -> Self {
         self.request.reverse = true;
         self
     }
 
-    /// How to read, without a minimal context and a fallback.
+    /// Sets the read options. Scans don't support `min_context` or `fallback`.
     pub fn options(mut self, options: ReadOptions) -> Self {
         self.request.options = Some(options.into());
         self
     }
 
-    /// Goes on where another scan of the same keys ended: see [`ScanResults::resume_token`].
+    /// Resumes an earlier scan of the same keys. See [`ScanResults::resume_token`].
     pub fn resume(mut self, token: impl Into<Bytes>) -> Self {
         self.request.resume_token = token.into();
         self
     }
 
-    /// The keys.
+    /// Returns a stream of the keys.
     pub fn keys(self) -> ScanResults<Bytes> {
         self.results(Content::Keys, |message| {
             let rows = take(&mut message.rows).into_iter();
@@ -137,7 +139,7 @@ impl Scan {
         })
     }
 
-    /// The keys, each with what it holds.
+    /// Returns a stream of the keys and their states.
     pub fn entries(self) -> ScanResults<Entry> {
         self.results(Content::Versions, |message| {
             let rows = take(&mut message.rows).into_iter();
@@ -145,7 +147,7 @@ impl Scan {
         })
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     pub async fn count(mut self) -> Result<u64, Error> {
         self.request.limit = 0;
         let mut nothing = self.results::<()>(Content::Count, |_| Vec::new());
@@ -194,34 +196,35 @@ impl Resumable for ScanRequest {
     }
 }
 
-/// What a scan finds, as a [`Stream`]. Nothing is read while nobody asks for more, and dropping it ends the scan.
-#[must_use = "a scan does nothing until its results are taken"]
+/// A [`Stream`] of scan results. It reads only while it is polled, and dropping it ends the scan.
+#[must_use = "a scan does nothing until its results are polled"]
 pub struct ScanResults<T> {
     items: Items<ScanResponse, T>,
     begun_at: Bytes,
 }
 
 impl<T> ScanResults<T> {
-    /// The next one; `None` after the last.
+    /// Returns the next result, or `None` after the last one.
     pub async fn next(&mut self) -> Option<Result<T, Error>> {
         self.items.next().await
     }
 
-    /// For [`Scan::resume`], through any node: goes on behind what was given before the last call of `next`. Some keys may come
-    /// again, because the server sends one token for many; after the `None` of a scan with a limit, none does.
+    /// Returns a token for [`Scan::resume`] that works on any node. The scan resumes after the results that were
+    /// returned before the last call to `next`. Some keys may repeat, because the server sends one token for many keys.
+    /// No keys repeat once a scan with a limit has returned `None`.
     #[must_use]
     pub fn resume_token(&self) -> &Bytes {
         let used = self.items.used.as_ref();
         used.map_or(&self.begun_at, |message| &message.resume_token)
     }
 
-    /// Whether all keys were found.
+    /// Returns true if the scan has returned all keys.
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.items.used.as_ref().is_some_and(|message| message.done)
     }
 
-    /// How far the scan is.
+    /// Returns the progress of the scan.
     #[must_use]
     pub fn progress(&self) -> ScanProgress {
         let progress = self

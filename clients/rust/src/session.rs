@@ -9,17 +9,18 @@ use crate::operation::{Delete, Expiry, Get, Put, Touch};
 use crate::request::{self, Answer as _, Call, Request};
 use crate::{Change, Client, Context, Update, Value, proto};
 
-/// How many keys a session remembers.
+/// The maximum number of keys that a session remembers.
 const KEYS_MAX: usize = 10_000;
 
-/// Operations that follow on each other: what the session has read or written of a key it never reads an older state of,
-/// and its writes supersede exactly what it has seen. At any consistency, through any node.
+/// A sequence of causally related operations. A session never reads a state of a key that is older than one it has read
+/// or written, and its writes replace exactly the versions that it has seen. This holds at any consistency level and
+/// through any node.
 ///
-/// It does so by remembering, for each key, the context of the last answer; so its operations take none. Operations on
-/// one key wait for each other. The first write of a key that the session has not read is blind. Of more than 10,000
-/// keys those are forgotten that were used least recently: a forgotten key is as one that the session has not seen.
+/// The session remembers the context of the last response for each key, so its operations don't take a context.
+/// Operations on the same key run one at a time. The first write to a key that the session has not read is a blind
+/// write. Beyond 10,000 keys, the session evicts the least recently used keys and treats them as unseen.
 ///
-/// Cheap to clone; all clones are one session.
+/// Cloning is cheap. Clones share one session.
 ///
 /// ```no_run
 /// # async fn example(client: kindred_client::Client) -> Result<(), kindred_client::Error> {
@@ -27,7 +28,7 @@ const KEYS_MAX: usize = 10_000;
 ///
 /// let session = client.session();
 /// session.put("default", "name", "Ann").consistency(One).await?;
-/// let read = session.get("default", "name").consistency(One).await?; // Ann, or something later
+/// let read = session.get("default", "name").consistency(One).await?; // Returns "Ann" or a later value.
 /// # let _ = read;
 /// # Ok(())
 /// # }
@@ -38,7 +39,7 @@ pub struct Session {
     memory: Arc<Mutex<Memory>>,
 }
 
-/// What the session has seen of one key, locked while an operation on it is under way.
+/// The latest context of one key. It is locked while an operation on the key is in flight.
 pub(crate) type Seen = Arc<tokio::sync::Mutex<Option<Context>>>;
 
 impl Session {
@@ -49,13 +50,13 @@ impl Session {
         }
     }
 
-    /// Reads a key, and finds at least what the session has seen of it.
+    /// Reads a key. The result includes every write that the session has seen.
     pub fn get(&self, bucket: impl Into<String>, key: impl AsRef<[u8]>) -> Get<Self> {
         let options = self.client.inner.read.clone();
         Get::new(self.clone(), request::key(bucket, key), options)
     }
 
-    /// Stores a value in the place of what the session has seen.
+    /// Stores a value, replacing the versions that the session has seen.
     pub fn put(
         &self,
         bucket: impl Into<String>,
@@ -71,13 +72,13 @@ impl Session {
         )
     }
 
-    /// Deletes what the session has seen.
+    /// Deletes the versions that the session has seen.
     pub fn delete(&self, bucket: impl Into<String>, key: impl AsRef<[u8]>) -> Delete<Self> {
         let options = self.client.inner.write.clone();
         Delete::new(self.clone(), request::key(bucket, key), options)
     }
 
-    /// Changes when a key expires, if it holds what the session has seen.
+    /// Changes a key's expiration if the key still holds the versions that the session has seen.
     pub fn touch(
         &self,
         bucket: impl Into<String>,
@@ -88,7 +89,7 @@ impl Session {
         Touch::new(self.clone(), request::key(bucket, key), expiry, options)
     }
 
-    /// Reads, resolves, changes and stores, as [`Client::update`], starting from no less than what the session has seen.
+    /// Works like [`Client::update`], but starts from a state that includes every write that the session has seen.
     pub fn update<F, C>(
         &self,
         bucket: impl Into<String>,
@@ -134,11 +135,11 @@ impl fmt::Debug for Session {
 /// Bucket, group and key.
 type Name = (String, Option<Bytes>, Bytes);
 
-/// What was seen of each key, the least recently used forgotten first.
+/// An LRU cache of the latest context of each key.
 struct Memory {
     keys_max: usize,
     seen: HashMap<Name, (Seen, u64)>,
-    /// By when they were used last.
+    /// The keys, ordered by last use.
     order: BTreeMap<u64, Name>,
     clock: u64,
 }
@@ -172,7 +173,7 @@ impl Memory {
 
     fn forget(&mut self) {
         let surplus = self.seen.len().saturating_sub(self.keys_max);
-        // A key in use stays, or operations on it would not wait for each other.
+        // Never evict a key that is in use, or its operations would stop being serialized.
         let idle = |name: &&Name| Arc::strong_count(&self.seen[*name].0) == 1;
         let forgotten: Vec<Name> = self
             .order

@@ -1,4 +1,4 @@
-//! What can be read out of a gRPC status.
+//! Functions that inspect and build gRPC statuses.
 
 use std::error::Error;
 
@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use crate::proto::{ErrorDetail, ErrorReason, WriteOutcome, rpc};
 
-/// Failures that another attempt, or another node, may not have.
+/// Returns true if a retry, possibly on another node, may succeed.
 pub(crate) fn is_transient(reason: ErrorReason) -> bool {
     matches!(
         reason,
@@ -34,12 +34,12 @@ pub(crate) fn detail_of(status: &Status) -> Option<ErrorDetail> {
         .and_then(|any| ErrorDetail::decode(any.value.as_slice()).ok())
 }
 
-/// What a server would say of an operation that is for another kind of value.
-/// `context` covers what the key holds.
+/// Builds the status that a server would return for an operation on the wrong type of value. `context` covers the key's
+/// current state.
 pub(crate) fn type_mismatch(message: &str, context: Bytes) -> Status {
     let detail = ErrorDetail {
         reason: ErrorReason::TypeMismatch.into(),
-        // A write only shows what is there if it was refused.
+        // A write returns the current value only if it was rejected.
         write_outcome: WriteOutcome::NotApplied.into(),
         safe_to_retry: true,
         context,
@@ -60,17 +60,17 @@ pub(crate) fn with_detail(code: Code, message: &str, detail: &ErrorDetail) -> St
     Status::with_details(code, message, status.encode_to_vec().into())
 }
 
-/// Whether the status was made here, because the connection failed, rather than sent by a server.
+/// Returns true if the transport created the status after a connection failure, rather than a server sending it.
 pub(crate) fn is_broken_connection(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable | Code::Cancelled | Code::Internal => status.source().is_some(),
-        // Also without a source: a stream that ended without a status.
+        // This has no source if the stream ended without a status.
         Code::Unknown => true,
         _ => false,
     }
 }
 
-/// Whether the connection could not be made, so that nothing can have been sent.
+/// Returns true if the connection could not be established, so nothing was sent.
 pub(crate) fn is_refused_connection(status: &Status) -> bool {
     causes(status).any(<dyn Error>::is::<tonic::ConnectError>)
 }
@@ -92,7 +92,7 @@ pub(crate) fn innermost(status: &Status) -> String {
     }
 }
 
-/// The name that the gRPC specification gives the code.
+/// Returns the code's name in the gRPC specification.
 pub(crate) fn code_name(code: Code) -> &'static str {
     match code {
         Code::Ok => "OK",

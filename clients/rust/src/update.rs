@@ -16,14 +16,14 @@ use crate::{
     WriteOptions,
 };
 
-/// What an update makes of a value.
+/// The action that an update's closure chooses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Store this.
+    /// Store this value.
     Put(Value),
     /// Delete the key.
     Delete,
-    /// Leave it as it is: write nothing.
+    /// Keep the current value and write nothing.
     Keep,
 }
 
@@ -33,20 +33,20 @@ impl<V: Into<Value>> From<V> for Change {
     }
 }
 
-/// What an update has left.
+/// The result of an update.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Updated {
-    /// What is stored now; `None`: nothing.
+    /// The stored value, or `None` if the key is absent.
     pub value: Option<Value>,
-    /// Covers it.
+    /// The context that covers the value.
     pub context: Context,
-    /// How many versions the key held. More than 1: there is no resolver, or other updates are merging them, or time
-    /// ran out and the next update will merge them. 0: not known.
+    /// The number of versions that the key held, or 0 if unknown. More than 1 means that there is no resolver, that
+    /// other updates are merging the versions, or that time ran out and the next update will merge them.
     pub versions_held: u32,
 }
 
-/// Reads, resolves, changes and stores. Made by [`Client::update`]; `.await` carries it out.
+/// A read-modify-write operation, created by [`Client::update`]. Use `.await` to run it.
 #[must_use = "an operation does nothing until it is awaited"]
 pub struct Update<T, F> {
     target: T,
@@ -69,22 +69,22 @@ impl<T, F> Update<T, F> {
         }
     }
 
-    /// What makes versions that raced into one. Default: that of the bucket,
-    /// [`ClientBuilder::resolver`](crate::ClientBuilder::resolver). Without one an update of versions that raced fails
-    /// with an [`UnresolvedConflict`](crate::UnresolvedConflict).
+    /// Sets the resolver that merges siblings. Defaults to the bucket's
+    /// [`ClientBuilder::resolver`](crate::ClientBuilder::resolver). Without a resolver, updating a key that has
+    /// siblings fails with an [`UnresolvedConflict`](crate::UnresolvedConflict).
     pub fn resolver(mut self, resolver: impl Resolver) -> Self {
         self.resolver = Some(Arc::new(resolver));
         self
     }
 
-    /// How to read. Default: at `QUORUM`, whatever the default of the client. Only whole values and all versions can be
-    /// updated: `omit_data` and `PICK_LATEST` are refused.
+    /// Sets the read options. The default level is `QUORUM`, regardless of the client's default. An update needs all
+    /// data and versions, so it rejects `omit_data` and `PICK_LATEST`.
     pub fn read_options(mut self, options: ReadOptions) -> Self {
         self.read = Some(options);
         self
     }
 
-    /// How to write. A request id is that of the first write; what has to be written after it gets ids of its own.
+    /// Sets the write options. A request ID applies to the first write. Follow-up writes get their own IDs.
     pub fn write_options(mut self, options: WriteOptions) -> Self {
         self.write = Some(options);
         self
@@ -132,7 +132,7 @@ where
             match &updated {
                 Ok(updated) => *seen = Some(updated.context.clone()),
                 Err(error) => {
-                    // The session has written, though what raced the write is not resolved.
+                    // The write was applied, so the session must remember it even though siblings remain.
                     if let Some(conflict) = error.conflict().filter(|conflict| conflict.applied) {
                         *seen = Some(conflict.context.clone());
                     }
@@ -203,7 +203,7 @@ where
     }
 }
 
-/// Whether the write was certainly not applied because another came first, so that it makes sense to begin anew.
+/// Returns true if the write definitely lost to a concurrent write, so the update can start over.
 fn is_lost_race(error: &Error) -> bool {
     error.outcome() == Some(Outcome::NotApplied)
         && matches!(
@@ -215,14 +215,14 @@ fn is_lost_race(error: &Error) -> bool {
         )
 }
 
-/// The steps of an update, for one key.
+/// Runs the steps of an update on one key.
 struct Keeper<'a> {
     client: &'a Client,
     key: proto::Key,
     resolver: Option<Arc<dyn Resolver>>,
     read: ReadOptions,
     write: WriteOptions,
-    /// Of the whole update.
+    /// The budget of the whole update.
     budget: Budget,
 }
 
@@ -273,7 +273,7 @@ impl Keeper<'_> {
         }
     }
 
-    /// One value, or none, out of what was read.
+    /// Reduces a read result to at most one value.
     fn resolve(&self, found: GetResult, applied: bool) -> Result<Updated, Error> {
         match found {
             GetResult::Found(found) => Ok(Updated {
@@ -293,7 +293,7 @@ impl Keeper<'_> {
                     versions_held: held(&conflict.versions),
                 }),
                 None => Err(Error::unresolved(
-                    "the key holds several versions, and there is no resolver",
+                    "the key has several versions, but no resolver is configured",
                     UnresolvedConflict {
                         versions: conflict.versions,
                         context: conflict.context,
@@ -304,8 +304,8 @@ impl Keeper<'_> {
         }
     }
 
-    /// Resolves what raced the write of the update, unless another writer has seen that write: then that writer merges
-    /// next. So some update always finishes, and the last one leaves one version.
+    /// Resolves the siblings of the update's write, unless another writer has seen that write and will merge them
+    /// instead. Some update therefore always finishes, and the last one leaves a single version.
     async fn settle(
         &self,
         value: Option<Value>,
@@ -322,7 +322,7 @@ impl Keeper<'_> {
             return Ok(settled);
         }
         for _ in 0..self.client.inner.update_attempts {
-            // The pause lets one of the updates that raced each other resolve for all of them.
+            // The pause lets one of the concurrent updates resolve the siblings for all of them.
             if settled.versions_held <= 1 || !races.pause().await {
                 return Ok(settled);
             }
@@ -346,7 +346,8 @@ impl Keeper<'_> {
             if settled.versions_held <= 1 || conflict.versions.iter().any(seen) {
                 return Ok(settled);
             }
-            // Merged values live as long as the longest of them, and the request id was that of the first write.
+            // The merged value keeps the latest expiration. It needs a new request ID, because the first write used the
+            // caller's.
             let expiry = Some(put_request::Expiry::KeepExpiry(true));
             let options = self.write.clone().without_request_id();
             let value = settled.value.clone();
@@ -356,7 +357,7 @@ impl Keeper<'_> {
                     settled.context = written.context;
                     settled.versions_held = written.versions_held;
                 }
-                // Another writer came first: read again.
+                // Another writer won the race, so read again.
                 Err(error) if is_lost_race(&error) => {}
                 Err(error) if error.code() == Code::DeadlineExceeded => return Ok(settled),
                 Err(error) => return Err(error.after_applied(conflict)),
@@ -372,7 +373,7 @@ impl Keeper<'_> {
             Err(_) => Vec::new(),
         };
         Err(Error::unresolved(
-            "the update is applied, but others went on racing it",
+            "the update was applied, but concurrent writes kept creating siblings",
             UnresolvedConflict {
                 versions,
                 context: settled.context,
@@ -382,7 +383,7 @@ impl Keeper<'_> {
     }
 }
 
-/// The races that an update has lost, and the time that it has left.
+/// The backoff state of an update that competes with other writers.
 struct Races {
     lost: u32,
     round_began: Instant,
@@ -398,16 +399,15 @@ impl Races {
         }
     }
 
-    /// Another read and write begin.
+    /// Records the start of a read-write round.
     fn begin_round(&mut self) {
         self.round_began = Instant::now();
     }
 
-    /// Waits a random time, longer after each race, so that writers that raced do not meet again. `false`: there is no
-    /// time left.
+    /// Waits for a random delay that grows with each lost race, so that the writers don't collide again. Returns false
+    /// if there is no time left.
     ///
-    /// Writers race when one begins while another reads and writes, so the range that the time is drawn from begins with
-    /// how long this round took.
+    /// Writers collide when their rounds overlap, so the initial ceiling of the delay is the duration of this round.
     async fn pause(&mut self) -> bool {
         let longest = self.round_began.elapsed() * (1 << self.lost.min(10));
         self.lost += 1;

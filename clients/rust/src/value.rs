@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use crate::proto;
 
-/// What is stored under a key: bytes, what they are, and small facts about them.
+/// A stored value: its data, content type and metadata.
 ///
-/// Made from anything that is bytes or text:
+/// You can create a value from bytes or text:
 ///
 /// ```
 /// use kindred_client::Value;
@@ -20,16 +20,17 @@ use crate::proto;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Value {
-    /// The content: any bytes, at most 1 MiB unless the bucket says less.
+    /// The data, which can be any bytes. The limit is 1 MiB unless the bucket sets a lower one.
     pub data: Bytes,
-    /// What the content is, for example `application/json`. Kept and returned, never interpreted.
+    /// The type of the data, such as `application/json`. Kindred stores it but never interprets it.
     pub content_type: String,
-    /// Kept and returned, never interpreted. Names, values and the content type together: at most 4 KiB.
+    /// Name-value pairs that Kindred stores but never interprets. Together with the content type, they are limited to 4
+    /// KiB.
     pub metadata: BTreeMap<String, String>,
 }
 
 impl Value {
-    /// A value without content type and metadata.
+    /// Creates a value with no content type or metadata.
     pub fn new(data: impl Into<Bytes>) -> Self {
         Self {
             data: data.into(),
@@ -37,14 +38,14 @@ impl Value {
         }
     }
 
-    /// Says what the content is.
+    /// Sets the content type.
     #[must_use]
     pub fn with_content_type(mut self, content_type: impl Into<String>) -> Self {
         self.content_type = content_type.into();
         self
     }
 
-    /// Adds one fact about the content.
+    /// Adds a metadata entry.
     #[must_use]
     pub fn with_metadata(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.metadata.insert(name.into(), value.into());

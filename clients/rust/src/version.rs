@@ -5,27 +5,27 @@ use bytes::Bytes;
 
 use crate::{Value, proto};
 
-/// What has been seen of one key, as an opaque token.
+/// An opaque token that records which versions of a key a client has seen.
 ///
-/// Every answer carries one. Given to a write, the write supersedes exactly what the token covers; given to a read as
-/// `min_context`, the read never answers with less. It is valid for one key of one cluster, at most 4 KiB long, and may
-/// be kept or sent elsewhere as bytes.
+/// Every response includes a context. A write with a context replaces exactly the versions that it covers. A read with
+/// a `min_context` returns a state that includes them. A context is valid for one key in one cluster and is at most 4
+/// KiB long. You can store it or send it to another process as bytes.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Context(Bytes);
 
 impl Context {
-    /// Takes up a context that was kept or received as bytes. The server refuses it if it is damaged.
+    /// Restores a context from bytes. The server rejects a corrupt context.
     pub fn from_bytes(bytes: impl Into<Bytes>) -> Self {
         Self(bytes.into())
     }
 
-    /// The bytes, for keeping or sending.
+    /// Returns the context as bytes, which you can store or send.
     #[must_use]
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }
 
-    /// Whether it covers nothing, as no answer's does.
+    /// Returns true if the context is empty. A context from a response is never empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -42,14 +42,14 @@ impl fmt::Debug for Context {
     }
 }
 
-/// The name of one write, given by the replica that coordinated it, and never used for another.
+/// The unique identifier of one write, assigned by the coordinating replica and never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
-    /// The random id of the replica's data store.
+    /// The random ID of the replica's store.
     pub replica: u64,
-    /// Renewed whenever the replica cannot prove that it remembers what it wrote under the key.
+    /// Changes whenever the replica can't prove that it remembers its earlier writes to the key.
     pub epoch: u32,
-    /// Counts the writes of one key, replica and epoch without gaps, from 1.
+    /// The write's sequence number for this key, replica and epoch. It starts at 1 and has no gaps.
     pub counter: u64,
 }
 
@@ -59,15 +59,15 @@ impl fmt::Display for Dot {
     }
 }
 
-/// Which writes somebody has seen: an entry `(replica, epoch, n)` stands for the counters 1 to n.
+/// A summary of the writes that have been seen. An entry `(replica, epoch, n)` covers the counters 1 to n.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VectorClock {
-    /// Sorted by replica and epoch, at most one for each.
+    /// The entries, sorted by replica and epoch, with at most one for each pair.
     pub entries: Vec<Dot>,
 }
 
 impl VectorClock {
-    /// Whether the write of that name has been seen.
+    /// Returns true if the clock includes the write with this dot.
     #[must_use]
     pub fn covers(&self, dot: Dot) -> bool {
         self.entries.iter().any(|entry| {
@@ -76,33 +76,34 @@ impl VectorClock {
     }
 }
 
-/// What names and dates a version.
+/// The identity, causal history and timestamps of a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stamp {
-    /// The name of the write that made the version.
+    /// The unique identifier of the write that created the version.
     pub dot: Dot,
-    /// What the writer had seen, without this write: a version came before another if the other's clock covers its dot.
+    /// The writes that the writer had seen, excluding this one. Version A precedes version B if B's clock covers A's
+    /// dot.
     pub clock: VectorClock,
-    /// When the coordinating replica made it, by its hybrid logical clock. For people; it orders no versions of which
-    /// one writer had seen the other.
+    /// The creation time, from the coordinating replica's hybrid logical clock. It is informational, and is not used to
+    /// order causally related versions.
     pub written_at: SystemTime,
-    /// When it stops being served; `None`: never.
+    /// The expiration time, or `None` if the version never expires.
     pub expire_time: Option<SystemTime>,
 }
 
-/// One of the versions of a key that raced.
+/// One of the concurrent versions of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Version {
     /// The value, or `None` if the key was deleted or the value has expired.
     pub value: Option<Value>,
-    /// Its name, its past and its times.
+    /// The version's dot, vector clock and timestamps.
     pub stamp: Stamp,
 }
 
 impl Version {
-    /// Whether this is a deletion, or a value that has expired.
+    /// Returns true if this version is a deletion or an expired value.
     #[must_use]
     pub fn is_deleted(&self) -> bool {
         self.value.is_none()
@@ -124,7 +125,7 @@ impl From<proto::Version> for Version {
         Self {
             value: match version.body {
                 Some(proto::version::Body::Value(value)) => Some(value.into()),
-                // Reads refuse merged values before they come here.
+                // Reads reject CRDT values before this conversion.
                 Some(proto::version::Body::Deleted(_) | proto::version::Body::Merged(_)) | None => {
                     None
                 }

@@ -1,4 +1,4 @@
-//! Following what changes in a key, a range, a group or a bucket.
+//! Watches of a key, a range, a group or a bucket.
 
 use std::fmt;
 use std::pin::Pin;
@@ -16,24 +16,24 @@ use crate::proto::{WatchRequest, WatchResponse};
 use crate::resumed::{Items, Resumable};
 use crate::{Client, Entry, Error, proto, request};
 
-/// What a watch tells.
+/// An event from a watch.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(clippy::large_enum_variant, reason = "nearly all events are changes")]
 pub enum WatchEvent {
-    /// A key has changed, and holds this now, siblings included; `Absent`: it was deleted. Not each state in between is told, and
-    /// one may be told twice.
+    /// A key changed. The entry has its new state, including siblings, or `Absent` if it was deleted. A watch may skip
+    /// intermediate states or deliver a state twice.
     Changed(Entry),
-    /// Changes before this may be missing. With [`Watch::include_current`] all that exists follows, and what has not come again
-    /// until `Synced` is gone. Without it, read the keys once `Synced` has come.
+    /// Earlier changes may be missing. With [`Watch::include_current`], all existing keys follow, and any key that
+    /// doesn't arrive before `Synced` is gone. Without it, read the keys again after `Synced`.
     Gap,
-    /// Comes once after the beginning, and after every gap. Whatever was written before, and has not come, is shown by every
-    /// read at `QUORUM`.
+    /// Sent once after the watch starts and once after every gap. Any earlier write that the watch has not delivered is
+    /// visible to every `QUORUM` read.
     Synced,
 }
 
-/// What to follow. Made by [`Client::watch`].
+/// A watch that has not started yet. Created by [`Client::watch`].
 #[derive(Clone)]
-#[must_use = "a watch does nothing until its events are taken"]
+#[must_use = "a watch does nothing until its events are polled"]
 pub struct Watch {
     client: Client,
     bucket: String,
@@ -41,9 +41,9 @@ pub struct Watch {
 }
 
 impl Client {
-    /// Follows what changes in a key, a range, a group or a bucket, whoever changes it.
+    /// Streams the changes that any client makes to a key, a range, a group or a bucket.
     ///
-    /// When a node dies, the watch goes on through another one. It fails once that has not worked for
+    /// If a node fails, the watch resumes on another node. It fails if it can't resume within
     /// [`ClientBuilder::timeout`](crate::ClientBuilder::timeout).
     ///
     /// ```no_run
@@ -54,8 +54,8 @@ impl Client {
     /// while let Some(event) = orders.next().await {
     ///     match event? {
     ///         WatchEvent::Changed(order) => println!("{:?} is now {:?}", order.key, order.state),
-    ///         WatchEvent::Gap => println!("changes may be missing: scan again once in step"),
-    ///         WatchEvent::Synced => println!("in step"),
+    ///         WatchEvent::Gap => println!("changes may be missing: scan again after Synced"),
+    ///         WatchEvent::Synced => println!("in sync"),
     ///     }
     /// }
     /// # Ok(())
@@ -72,50 +72,50 @@ impl Client {
 }
 
 impl Watch {
-    /// Only this key, in place of a range.
+    /// Watches a single key instead of a range.
     pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
         let key = request::key(&self.bucket, key);
         self.request.target = Some(Target::Key(key));
         self
     }
 
-    /// Only keys that begin with this.
+    /// Limits the watch to keys with this prefix.
     pub fn prefix(self, prefix: impl AsRef<[u8]>) -> Self {
         let prefix = Bytes::copy_from_slice(prefix.as_ref());
         self.range(|range| range.prefix = prefix)
     }
 
-    /// Only this key and those after it, byte by byte.
+    /// Limits the watch to keys at or after `key` in byte order.
     pub fn start(self, key: impl AsRef<[u8]>) -> Self {
         let start = Bytes::copy_from_slice(key.as_ref());
         self.range(|range| range.start = start)
     }
 
-    /// Only keys before this one.
+    /// Limits the watch to keys before `key` in byte order.
     pub fn end(self, key: impl AsRef<[u8]>) -> Self {
         let end = Bytes::copy_from_slice(key.as_ref());
         self.range(|range| range.end = end)
     }
 
-    /// First what there is, and again after every gap.
+    /// Delivers the current state of the keys first, and again after every gap.
     pub fn include_current(mut self) -> Self {
         self.request.include_current = true;
         self
     }
 
-    /// Leaves the data of values out.
+    /// Omits the data of values from the events.
     pub fn omit_data(mut self) -> Self {
         self.request.omit_data = true;
         self
     }
 
-    /// Goes on where another watch of the same keys ended, and not from now on: see [`WatchEvents::resume_token`].
+    /// Resumes an earlier watch of the same keys instead of starting from now. See [`WatchEvents::resume_token`].
     pub fn resume(mut self, token: impl Into<Bytes>) -> Self {
         self.request.resume_token = token.into();
         self
     }
 
-    /// Begins the watch.
+    /// Starts the watch and returns its events.
     pub fn events(self) -> WatchEvents {
         WatchEvents {
             begun_at: self.request.resume_token.clone(),
@@ -170,28 +170,29 @@ impl Resumable for WatchRequest {
     }
 }
 
-/// What happens, as a [`Stream`] that ends only with an error. Dropping it ends the watch.
-#[must_use = "a watch does nothing until its events are taken"]
+/// A [`Stream`] of watch events that ends only after an error. Dropping it ends the watch.
+#[must_use = "a watch does nothing until its events are polled"]
 pub struct WatchEvents {
     items: Items<WatchResponse, WatchEvent>,
     begun_at: Bytes,
 }
 
 impl WatchEvents {
-    /// The next one; `None` only after an error.
+    /// Returns the next event. Returns `None` only after an error.
     pub async fn next(&mut self) -> Option<Result<WatchEvent, Error>> {
         self.items.next().await
     }
 
-    /// For [`Watch::resume`], through any node: goes on behind what was given before the last call of `next`. The last events may
-    /// come again.
+    /// Returns a token for [`Watch::resume`] that works on any node. The watch resumes after the events that were
+    /// returned before the last call to `next`. The most recent events may repeat.
     #[must_use]
     pub fn resume_token(&self) -> &Bytes {
         let used = self.items.used.as_ref();
         used.map_or(&self.begun_at, |message| &message.resume_token)
     }
 
-    /// Every write that any replica had taken by this time has come: mostly 10 to 20 s ago. `None`: not known yet.
+    /// Returns a time such that the watch has delivered every write that any replica had accepted by then. It is
+    /// usually 10 to 20 seconds in the past. Returns `None` if it is not known yet.
     #[must_use]
     pub fn complete_until(&self) -> Option<SystemTime> {
         self.items.used.as_ref()?.complete_until?.try_into().ok()

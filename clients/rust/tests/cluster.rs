@@ -1,4 +1,4 @@
-//! The client against three real nodes, and the examples as a reader runs them.
+//! Tests the client and the examples against a real three-node cluster.
 #![allow(missing_docs, reason = "a test")]
 
 use std::net::TcpListener;
@@ -11,10 +11,10 @@ use kindred_client::{
     last_writer,
 };
 
-/// How long a cluster may take to start, on a machine that is busy.
+/// The time that a cluster may take to start on a busy machine.
 const READY_WITHIN: Duration = Duration::from_secs(180);
 
-/// A cluster of three nodes on ports that were free a moment ago; it ends with the test.
+/// A three-node cluster on free ports. It stops when it is dropped.
 struct Cluster {
     process: Child,
     endpoints: Vec<String>,
@@ -41,7 +41,7 @@ impl Cluster {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn()
-            .expect("Node and its packages: npm ci in the root of the repository");
+            .expect("failed to start Node.js: run npm ci in the repository root");
         let cluster = Self {
             process,
             endpoints: (base..base + 3)
@@ -61,7 +61,7 @@ impl Cluster {
         let everywhere = client
             .put("default", "ready", "")
             .consistency(ConsistencyLevel::All);
-        everywhere.await.expect("the cluster is ready");
+        everywhere.await.expect("the cluster should become ready");
     }
 
     async fn client(&self) -> Client {
@@ -71,15 +71,14 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // Asked to stop, it removes its data. Its nodes end with it.
+        // On SIGTERM, the process stops its nodes and removes their data.
         let id = self.process.id().to_string();
         let _ = Command::new("kill").args(["-TERM", &id]).status();
         let _ = self.process.wait();
     }
 }
 
-/// A number from which on the ports are free that three nodes need: for clients, for peers (100 above) and for HTTP (200
-/// above).
+/// Finds a base port with enough free ports for three nodes: client ports, peer ports (+100) and HTTP ports (+200).
 fn free_port_base() -> u16 {
     let free = |base: u16| {
         [0, 100, 200].iter().all(|above| {
@@ -112,7 +111,7 @@ async fn siblings_are_resolved(cluster: &Cluster) {
         put.context(&first.context).await.unwrap();
     }
     let GetResult::Conflict(conflict) = client.get("default", key("race")).await.unwrap() else {
-        panic!("both writers had seen the first write, and neither the other's");
+        panic!("expected a conflict between the two concurrent writes");
     };
     assert_eq!(conflict.versions.len(), 2);
     let dot = first.dot;
@@ -130,7 +129,7 @@ async fn siblings_are_resolved(cluster: &Cluster) {
     assert_eq!(error.conflict().unwrap().versions, conflict.versions);
     let updated = client
         .update("default", key("race"), |current| {
-            let current = current.expect("the last writer wrote a value");
+            let current = current.expect("the last writer should have written a value");
             Value::from([current.data.as_ref(), b"!"].concat())
         })
         .resolver(last_writer)
@@ -160,13 +159,13 @@ async fn a_repeated_write_counts_once(cluster: &Cluster) {
     assert!(second.report.replayed);
     let outcome = client.write_outcome("default", key("once"), id, ReadOptions::new());
     let WriteOutcome::Applied { dot, .. } = outcome.await.unwrap() else {
-        panic!("the write has happened");
+        panic!("expected the write to be applied");
     };
     assert_eq!(dot, first.dot);
 }
 
 async fn direct_routing_finds_a_home(cluster: &Cluster) {
-    // It is told of one node, and learns of the others.
+    // The client starts with one node and discovers the others.
     let client = Client::builder(&cluster.endpoints[..1])
         .direct_routing(true)
         .connect()
@@ -183,7 +182,7 @@ async fn direct_routing_finds_a_home(cluster: &Cluster) {
         .unwrap();
     let routed = async {
         loop {
-            // Until the table is there and the home is connected, any node does.
+            // The client uses any node until it has the table and a connection to the replica.
             let found = client.get("default", &key).await.unwrap();
             if found.report().coordinator == first_home(&key) {
                 return;
@@ -201,7 +200,7 @@ fn the_readme_shows_the_cart() {
     assert!(readme.contains(&format!("```rust,no_run\n{program}```\n")));
 }
 
-/// Cargo builds the examples with the tests.
+/// Runs the examples, which Cargo builds along with the tests.
 fn examples_run(cluster: &Cluster) {
     let folder = std::env::current_exe()
         .unwrap()
@@ -219,7 +218,7 @@ fn examples_run(cluster: &Cluster) {
         ("pipeline", "5000 writes"),
         (
             "locks",
-            "Ann is captain\nBen is late: b\"Ann\"\npassed on: true\nworking, with a token: true",
+            "Ann is captain\nBen is too late: b\"Ann\"\ncaptain replaced: true\nworking with a fencing token: true",
         ),
     ] {
         let run = Command::new(folder.join(example))

@@ -1,5 +1,5 @@
-//! Measures the client against its bare stub: `kindred-bench HOST:PORT,HOST:PORT SECONDS` prints one line of JSON with
-//! operations per second, for values of 100 bytes. Each of the eight measurements takes SECONDS.
+//! Compares the client with the generated stub. `kindred-bench HOST:PORT,HOST:PORT SECONDS` prints one line of JSON
+//! with the operations per second for 100-byte values. Each of the eight measurements takes SECONDS.
 
 use std::error::Error;
 use std::future::{Future, IntoFuture as _};
@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::Status;
 
-/// Many more than are in flight: concurrent writes of one key wait for each other.
+/// Far more keys than operations in flight, because concurrent writes to one key are serialized.
 const KEYS: u64 = 10_000;
 const DATA: &[u8; 100] = &[b'x'; 100];
 const UNARY_IN_FLIGHT: u64 = 64;
@@ -33,7 +33,7 @@ async fn main() -> ExitCode {
         return ExitCode::from(2);
     };
     let Ok(seconds) = seconds.parse() else {
-        eprintln!("SECONDS is no number: {seconds}");
+        eprintln!("SECONDS is not a number: {seconds}");
         return ExitCode::from(2);
     };
     match measure_all(endpoints, Duration::from_secs_f64(seconds)).await {
@@ -58,7 +58,7 @@ async fn measure_all(endpoints: &str, span: Duration) -> Result<String, BoxError
     while let Some(filled) = filling.join_next().await {
         filled??;
     }
-    // As many connections as the client has, taken in turn.
+    // Give the stub as many connections as the client has.
     let mut transports = Vec::new();
     for _ in endpoints.split(',') {
         transports.push(client.transport().await?);
@@ -98,7 +98,7 @@ fn key(n: u64) -> String {
     format!("bench-{}", n % KEYS)
 }
 
-/// What a program would do without the client: the generated stub, one connection after the other.
+/// The baseline: the generated stub, using the connections in round-robin order.
 #[derive(Clone)]
 struct Stub(Arc<[Transport]>);
 
@@ -141,7 +141,8 @@ fn wire_key(n: u64) -> Key {
     }
 }
 
-/// Successful operations per second, with that many in flight all the time. A cluster that is overloaded may refuse some.
+/// Returns the successful operations per second with `in_flight` operations always running. An overloaded cluster may
+/// reject some operations.
 async fn measure<O, F, T, E>(span: Duration, in_flight: u64, operation: O) -> Result<f64, BoxError>
 where
     O: Fn(u64) -> F,

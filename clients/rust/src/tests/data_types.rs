@@ -1,4 +1,4 @@
-//! Values that merge by themselves, against a node that adds up what it is sent.
+//! Tests of the CRDT types against a fake node that sums the changes it receives.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
@@ -35,7 +35,7 @@ fn merged(value: MergedValue) -> Reply {
 fn update(operation: &Op) -> &proto::UpdateRequest {
     match operation {
         Op::Update(update) => update,
-        _ => panic!("{operation:?} is no update"),
+        _ => panic!("expected an update, got {operation:?}"),
     }
 }
 
@@ -43,7 +43,7 @@ fn change(operation: &Op) -> &Change {
     update(operation).changes[0].change.as_ref().unwrap()
 }
 
-/// Refuses the first operations with these failures, then counts, and holds a set in a field.
+/// Returns a script that first fails with `failures`, then acts as a counter with a set in its `tags` field.
 fn tally(failures: &'static [fn() -> Reply]) -> impl Fn(&Op) -> Reply + Send + Sync {
     let count = AtomicI64::new(0);
     let next = AtomicUsize::new(0);
@@ -92,7 +92,7 @@ fn too_large() -> Reply {
     ))
 }
 
-/// The amounts that the node was sent, and whether as retries.
+/// Returns each amount that the node received, and whether it was marked as a retry.
 fn amounts(node: &Node) -> Vec<(i64, bool)> {
     let received = node.received();
     let amounts = received.iter().map(|operation| match change(operation) {
@@ -100,7 +100,7 @@ fn amounts(node: &Node) -> Vec<(i64, bool)> {
             let options = update(operation).options.as_ref().unwrap();
             (*amount, options.retry())
         }
-        other => panic!("{other:?} does not count"),
+        other => panic!("expected a counter change, got {other:?}"),
     });
     amounts.collect()
 }
@@ -114,13 +114,13 @@ async fn a_counter_sends_together_what_comes_meanwhile() {
         let visits = visits.clone();
         async move { visits.add(1).await }
     });
-    // The first attempt has failed, so the call is under way until there has been another one.
+    // The first attempt fails, so the call stays in flight until its retry.
     while node.received().is_empty() {
         yield_now().await;
     }
     tokio::select! {
         biased;
-        _ = visits.add(4) => panic!("it is not sent yet"),
+        _ = visits.add(4) => panic!("the addition should still be queued"),
         () = std::future::ready(()) => {}
     }
     let large = 1 << 60;
@@ -131,7 +131,7 @@ async fn a_counter_sends_together_what_comes_meanwhile() {
         [two.unwrap(), minus_one.unwrap(), much.unwrap()],
         [sum, sum, sum]
     );
-    // What was dropped before it was sent does not count.
+    // The addition that was dropped before it was sent doesn't count.
     assert_eq!(amounts(&node), [(1, false), (1, true), (sum - 1, false)]);
     let received = node.received();
     assert_eq!(request_id(&received[0]), request_id(&received[1]));
@@ -173,7 +173,7 @@ async fn an_exact_counter_tells_when_what_has_failed_may_count() {
     let next = AtomicUsize::new(0);
     let node = Node::start(move |operation| {
         let Change::RunningTotal(total) = change(operation) else {
-            panic!("{operation:?} has no running total");
+            panic!("expected a running total, got {operation:?}");
         };
         match next.fetch_add(1, Ordering::Relaxed) {
             1 => refused(ErrorReason::Contention, WriteOutcome::Unknown),
@@ -196,12 +196,12 @@ async fn an_exact_counter_tells_when_what_has_failed_may_count() {
     let expired = visits.add(2).await.unwrap_err();
     assert_eq!(expired.reason(), ErrorReason::WriterExpired);
     assert_eq!(visits.add(3).await.unwrap(), 3);
-    // Nothing is uncertain now, so it begins anew by itself.
+    // No addition is uncertain, so the counter starts a new row automatically.
     assert_eq!(visits.add(4).await.unwrap(), 4);
     assert_eq!(node.received().len(), 8);
 }
 
-/// Answers with the running total, and fails the call of that number.
+/// Returns a script that echoes the running total and fails call number `failing`.
 fn adding(failing: usize) -> impl Fn(&Op) -> Reply + Send + Sync {
     let next = AtomicUsize::new(0);
     move |operation| {
@@ -222,7 +222,7 @@ fn adding(failing: usize) -> impl Fn(&Op) -> Reply + Send + Sync {
 fn total(operation: &Op) -> i64 {
     match change(operation) {
         Change::RunningTotal(total) => total.total,
-        other => panic!("{other:?} has no running total"),
+        other => panic!("expected a running total, got {other:?}"),
     }
 }
 
@@ -239,10 +239,10 @@ async fn an_exact_counter_takes_back_what_was_dropped() {
     let mut dropped = Box::pin(visits.add(10));
     tokio::select! {
         biased;
-        _ = &mut dropped => panic!("it is not sent yet"),
+        _ = &mut dropped => panic!("the addition should still be queued"),
         () = std::future::ready(()) => {}
     }
-    // Both are answered, and one does not look.
+    // Both additions get a result, but the first is dropped without reading it.
     assert_eq!(visits.add(100).await.unwrap(), 111);
     drop(dropped);
     assert_eq!(visits.add(1000).await.unwrap(), 1101);
@@ -276,11 +276,11 @@ fn a_counter_outlives_the_runtime_of_a_call() {
         let client = client_of(&[&node]).connect_lazy().unwrap();
         client.counter("default", "visits")
     };
-    // Nobody serves, so the call is under way when its runtime ends.
+    // The server's runtime isn't running, so the call is still in flight when its own runtime shuts down.
     runtime().block_on(async {
         tokio::select! {
             biased;
-            _ = visits.add(1) => panic!("nobody serves"),
+            _ = visits.add(1) => panic!("the server should not be running"),
             () = yield_now() => {}
         }
     });
@@ -308,7 +308,7 @@ async fn a_set_can_be_a_field() {
     let request = update(&received[0]);
     assert_eq!(request.changes[0].path, ["tags"]);
     let Change::Set(set) = change(&received[0]) else {
-        panic!("a set");
+        panic!("expected a set change");
     };
     assert_eq!(
         (&set.add[..], &set.remove[..]),
@@ -345,7 +345,7 @@ async fn what_is_absent_is_empty() -> Result<(), Error> {
 
 #[tokio::test]
 async fn flags_registers_and_extrema_send_their_changes() -> Result<(), Error> {
-    // The node answers with what it was sent, as if it were the value.
+    // The node echoes each change as the value.
     let node = Node::start(|operation| {
         let mut value = MergedValue::default();
         match change(operation).clone() {
@@ -404,11 +404,11 @@ async fn each_kind_of_value_says_how_to_read_it() {
     for error in errors {
         assert_eq!(error.code(), Code::FailedPrecondition);
         assert_eq!(error.reason(), ErrorReason::TypeMismatch);
-        assert!(error.message().contains("merges by itself"), "{error}");
+        assert!(error.message().contains("holds a CRDT"), "{error}");
     }
     let node = Node::start(|_| Reply::Answer(found("milk"))).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let error = client.counter("b", "visits").value().await.unwrap_err();
     assert_eq!(error.reason(), ErrorReason::TypeMismatch);
-    assert!(error.message().contains("was put"), "{error}");
+    assert!(error.message().contains("holds a plain value"), "{error}");
 }

@@ -13,7 +13,7 @@ fn what_stands_behind_the_first_slash_of_a_bucket_is_a_group() {
     };
     assert_eq!(key("b/visits/ann", "k"), grouped("b", "visits/ann"));
     assert_eq!(key("/g", "k"), grouped("", "g"));
-    // The server refuses the second name.
+    // The server rejects the second name.
     for name in ["b", "b/"] {
         let plain = key(name, "k");
         assert_eq!((plain.bucket.as_str(), plain.group), (name, None));

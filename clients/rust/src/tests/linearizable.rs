@@ -60,7 +60,7 @@ async fn a_no_after_a_lost_answer_is_final_for_revisions_alone() {
         (Condition::Absent, Outcome::Unknown),
         (Condition::Revision(6), Outcome::NotApplied),
     ] {
-        // The second attempt says that it is one.
+        // The second attempt is marked as a retry.
         let node = Node::start(|operation| match operation {
             Op::Put(put) if put.options.as_ref().unwrap().retry() => answered(false, 9),
             _ => Reply::Fail(failure(
@@ -73,7 +73,7 @@ async fn a_no_after_a_lost_answer_is_final_for_revisions_alone() {
         let client = client_of(&[&node]).connect().await.unwrap();
         let put = client.put("locks", "key", "value").only_if(condition);
         let Compared::Refused(refused) = put.await.unwrap() else {
-            panic!("it is refused");
+            panic!("expected the condition to be false");
         };
         assert_eq!((refused.revision, refused.outcome), (9, outcome));
         assert_eq!(puts(&node).len(), 2);
@@ -95,7 +95,7 @@ async fn a_lock_is_released_with_its_context() {
     assert!(!lock.is_held());
     lock.lost().await;
     let Some(Op::Delete(delete)) = node.received().pop() else {
-        panic!("the key is deleted");
+        panic!("expected a delete");
     };
     let ours = proto::delete_request::Causality::Context(Bytes::from_static(b"ours"));
     assert_eq!(delete.causality, Some(ours));

@@ -1,4 +1,4 @@
-//! The client against nodes that answer as the test tells them to.
+//! Tests of the client against scripted fake nodes.
 
 mod data_types;
 mod groups;
@@ -66,14 +66,14 @@ fn stored(versions_held: u32) -> Answer {
     })
 }
 
-/// The request id of a write, which must have one.
+/// Returns the request ID of a write. Panics if it has none.
 fn request_id(operation: &Op) -> Bytes {
     let options = match operation {
         Op::Put(put) => &put.options,
         Op::Delete(delete) => &delete.options,
         Op::Touch(touch) => &touch.options,
         Op::Update(update) => &update.options,
-        Op::Get(_) => panic!("a read has none"),
+        Op::Get(_) => panic!("a read has no request ID"),
     };
     let id = options.as_ref().unwrap().request_id.clone();
     assert_eq!(id.len(), 16);

@@ -1,4 +1,4 @@
-//! A node that answers as a test tells it to: a function from operations to replies, whichever way they come.
+//! A fake node. Its script maps each operation to a reply, whether it arrives in a unary call, a batch or a pipeline.
 
 use std::future::pending;
 use std::pin::Pin;
@@ -22,20 +22,20 @@ use crate::status;
 
 use super::streams_told::StreamsTold;
 
-/// What becomes of one operation.
-#[allow(clippy::large_enum_variant, reason = "a test has few of them")]
+/// The node's reaction to one operation.
+#[allow(clippy::large_enum_variant, reason = "size doesn't matter in tests")]
 pub(super) enum Reply {
     Answer(Answer),
     Fail(Status),
-    /// No answer, ever.
+    /// Never respond.
     Hang,
-    /// The stream that the operation came over ends without an answer to it.
+    /// End the operation's stream without responding.
     EndStream,
 }
 
 type Script = dyn Fn(&Op) -> Reply + Send + Sync;
 
-/// A node on a port of its own; it ends with the test.
+/// A fake node on its own port. It stops when it is dropped.
 pub(super) struct Node {
     pub(super) address: String,
     pub(super) scans: StreamsTold<proto::ScanRequest, proto::ScanResponse>,
@@ -76,7 +76,7 @@ impl Node {
         }
     }
 
-    /// All operations that it was sent, in order.
+    /// Returns all operations that the node received, in order.
     pub(super) fn received(&self) -> Vec<Op> {
         self.received.lock().unwrap().clone()
     }
@@ -88,7 +88,7 @@ impl Drop for Node {
     }
 }
 
-/// An address that refuses connections, because the socket that has it does not listen.
+/// Returns an address that rejects connections, because its socket is bound but not listening.
 pub(super) fn refusing_address() -> (TcpSocket, String) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -96,7 +96,7 @@ pub(super) fn refusing_address() -> (TcpSocket, String) {
     (socket, address)
 }
 
-/// A failure with a detail, as the server makes it.
+/// Builds a status with an error detail, as the server does.
 pub(super) fn failure(code: Code, reason: ErrorReason, outcome: WriteOutcome) -> Status {
     failure_with(code, &detail(reason, outcome))
 }
@@ -111,10 +111,10 @@ pub(super) fn detail(reason: ErrorReason, outcome: WriteOutcome) -> ErrorDetail 
 }
 
 pub(super) fn failure_with(code: Code, detail: &ErrorDetail) -> Status {
-    status::with_detail(code, "told to fail", detail)
+    status::with_detail(code, "scripted failure", detail)
 }
 
-/// The position of an item in its message, and what became of it.
+/// An item's position in its message, and its result.
 type ItemReply = (usize, Result<Answer, ItemStatus>);
 
 struct Service {
@@ -135,11 +135,11 @@ impl Service {
             Reply::Answer(answer) => Ok(answer),
             Reply::Fail(status) => Err(status),
             Reply::Hang => pending().await,
-            Reply::EndStream => unreachable!("there is no stream"),
+            Reply::EndStream => unreachable!("a unary call has no stream to end"),
         }
     }
 
-    /// The replies to the items of one message, up to where the stream is to end; whether it is.
+    /// Returns the replies to a message's items up to the first `EndStream`, and whether there was one.
     fn items(&self, operations: Vec<Op>) -> (Vec<ItemReply>, bool) {
         let mut replies = Vec::new();
         for (index, operation) in operations.into_iter().enumerate() {
@@ -171,7 +171,7 @@ macro_rules! unary {
     ($kind:ident, $request:expr, $service:expr) => {
         match $service.unary(Op::$kind($request.into_inner())).await? {
             Answer::$kind(answer) => Ok(Response::new(answer)),
-            other => panic!("{other:?} answers another operation"),
+            other => panic!("wrong response type for the operation: {other:?}"),
         }
     };
 }
@@ -230,7 +230,7 @@ impl KeyValueService for Service {
         let responses = replies.into_iter().map(|(index, reply)| {
             let (status, result) = match reply {
                 Ok(Answer::Get(answer)) => (None, Some(answer)),
-                Ok(other) => panic!("{other:?} answers another operation"),
+                Ok(other) => panic!("wrong response type for the operation: {other:?}"),
                 Err(status) => (Some(status), None),
             };
             Ok(proto::BatchGetResponse {
@@ -263,7 +263,7 @@ impl KeyValueService for Service {
             let (status, result) = match reply {
                 Ok(Answer::Put(answer)) => (None, Some(Written::Put(answer))),
                 Ok(Answer::Delete(answer)) => (None, Some(Written::Delete(answer))),
-                Ok(other) => panic!("{other:?} answers another operation"),
+                Ok(other) => panic!("wrong response type for the operation: {other:?}"),
                 Err(status) => (Some(status), None),
             };
             Ok(proto::BatchWriteResponse {
@@ -331,7 +331,7 @@ impl KeyValueService for Service {
         &self,
         _: Request<proto::GetWriteOutcomeRequest>,
     ) -> Result<Response<proto::GetWriteOutcomeResponse>, Status> {
-        Err(Status::unimplemented("no test asks for it"))
+        Err(Status::unimplemented("not used by any test"))
     }
 }
 
@@ -349,7 +349,7 @@ impl WatchService for Watches {
     }
 }
 
-/// Never tells where keys live.
+/// A topology service that never responds.
 struct SilentTopology;
 
 #[tonic::async_trait]

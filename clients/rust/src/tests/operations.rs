@@ -10,10 +10,16 @@ use crate::proto::operation::Op;
 use crate::proto::{ErrorReason, ReadOptions, WriteOutcome, put_request};
 use crate::{Change, GetResult, Outcome, Value, last_writer, proto};
 
-/// Replies with these, in order. More operations than replies fail the test.
+/// Returns a script that sends `replies` in order and panics if it runs out.
 fn script(replies: Vec<Reply>) -> impl Fn(&Op) -> Reply + Send + Sync {
     let replies = Mutex::new(replies.into_iter());
-    move |_| replies.lock().unwrap().next().expect("one more reply")
+    move |_| {
+        replies
+            .lock()
+            .unwrap()
+            .next()
+            .expect("the script ran out of replies")
+    }
 }
 
 fn absent() -> Reply {
@@ -31,10 +37,10 @@ fn too_many_siblings() -> Reply {
     ))
 }
 
-/// What a put stores, and what it supersedes.
+/// Returns the data and context of a put.
 fn put(operation: &Op) -> (&[u8], &[u8]) {
     let Op::Put(put) = operation else {
-        panic!("{operation:?} is no put");
+        panic!("expected a put, got {operation:?}");
     };
     let context = match &put.causality {
         Some(put_request::Causality::Context(context)) => context.as_ref(),
@@ -46,7 +52,7 @@ fn put(operation: &Op) -> (&[u8], &[u8]) {
 fn read_options(operation: &Op) -> &ReadOptions {
     match operation {
         Op::Get(get) => get.options.as_ref().unwrap(),
-        _ => panic!("{operation:?} is no get"),
+        _ => panic!("expected a get, got {operation:?}"),
     }
 }
 
@@ -56,7 +62,7 @@ fn append(current: Option<&Value>, text: &str) -> Value {
     data.into()
 }
 
-/// All values, joined with `+`; nothing if there is none.
+/// Joins all values with `+`. Returns `None` if there are no values.
 fn join(versions: &[crate::Version]) -> Option<Value> {
     let values = versions.iter().filter_map(|version| version.value.as_ref());
     let data: Vec<&[u8]> = values.map(|value| value.data.as_ref()).collect();
@@ -197,7 +203,7 @@ async fn an_update_that_is_raced_for_ever_says_that_it_is_applied() {
     assert!(error.conflict().unwrap().applied);
     assert_eq!(error.conflict().unwrap().versions.len(), 2);
     assert_eq!(error.outcome(), None);
-    // The update's own read and write, three rounds of both, and a last look.
+    // The update's own read and write, three more rounds of both, and a final read.
     assert_eq!(node.received().len(), 2 + 3 * 2 + 1);
 }
 
@@ -323,7 +329,7 @@ async fn an_update_that_loses_every_race_fails_with_the_conflict() {
             Reply::Answer(found("a"))
         } else {
             let mut refusal = detail(ErrorReason::TooManySiblings, WriteOutcome::NotApplied);
-            // Covers what the update has not read: a put with it would supersede that.
+            // This context covers versions that the update has not read, so a put with it would overwrite them.
             refusal.context = "unread".into();
             Reply::Fail(failure_with(Code::FailedPrecondition, &refusal))
         }

@@ -12,7 +12,7 @@ use crate::proto::operation::Op;
 use crate::proto::{ErrorReason, WriteOutcome};
 use crate::{Client, Outcome};
 
-/// Replies with each of these once, in order, and with the last one from then on.
+/// Returns a script that sends each reply once, in order, and then repeats the last one.
 fn in_order<const N: usize>(replies: [fn() -> Reply; N]) -> impl Fn(&Op) -> Reply + Send + Sync {
     let next = AtomicUsize::new(0);
     move |_| replies[next.fetch_add(1, Ordering::Relaxed).min(N - 1)]()
@@ -75,7 +75,7 @@ async fn a_failure_for_good_is_not_retried() {
     assert_eq!(error.endpoint(), Some(node.address.as_str()));
     assert_eq!(
         error.to_string(),
-        "told to fail [FAILED_PRECONDITION, KEY_EXISTS, not applied]"
+        "scripted failure [FAILED_PRECONDITION, KEY_EXISTS, not applied]"
     );
     assert_eq!(node.received().len(), 1);
 }
@@ -173,7 +173,7 @@ async fn what_was_never_sent_is_not_applied() {
 
 #[tokio::test]
 async fn a_connection_that_breaks_leaves_a_write_unknown() {
-    // Accepts, reads what comes for the call, and hangs up.
+    // This server accepts a connection, reads the start of the call, and disconnects.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let node = tokio::spawn(async move {

@@ -10,7 +10,7 @@ use crate::proto::{self, ErrorReason, ScanResponse, WatchResponse, WriteOutcome,
 use crate::{Client, ConsistencyLevel, Error, GetResult, KeyState, ReadOptions, WatchEvent};
 
 async fn silent() -> Node {
-    Node::start(|_| panic!("nobody asks for a key")).await
+    Node::start(|_| panic!("unexpected single-key operation")).await
 }
 
 fn refused<M>(code: Code, reason: ErrorReason) -> Result<M, Status> {
@@ -21,8 +21,8 @@ fn draining<M>() -> Result<M, Status> {
     refused(Code::Unavailable, ErrorReason::NodeDraining)
 }
 
-/// A message with a key for each letter.
-#[allow(clippy::unnecessary_wraps, reason = "it stands among failures")]
+/// Returns a scan response with one key per letter.
+#[allow(clippy::unnecessary_wraps, reason = "scripts mix pages with errors")]
 fn page(keys: &str, token: &'static str, done: bool) -> Result<ScanResponse, Status> {
     let rows = keys.chars().map(|letter| proto::ScanRow {
         key: Some(proto::Key {
@@ -58,12 +58,12 @@ async fn all(mut results: crate::ScanResults<Bytes>) -> (String, crate::ScanResu
 async fn a_scan_goes_on_through_another_node_behind_what_has_come() {
     let nodes = [silent().await, silent().await];
     for node in &nodes {
-        // Whichever is asked first breaks off.
+        // The node that gets the first call fails after one page.
         node.scans.answer(|request: &proto::ScanRequest| {
             if request.resume_token.is_empty() {
-                vec![page("ab", "behind b", false), draining()]
+                vec![page("ab", "after b", false), draining()]
             } else {
-                vec![page("", "further", false), page("c", "behind c", true)]
+                vec![page("", "further", false), page("c", "after c", true)]
             }
         });
     }
@@ -76,7 +76,7 @@ async fn a_scan_goes_on_through_another_node_behind_what_has_come() {
     let (keys, results) = all(client.scan("b").prefix("x").limit(10).keys()).await;
     assert_eq!(keys, "abc");
     assert!(results.is_done());
-    assert_eq!(results.resume_token(), "behind c");
+    assert_eq!(results.resume_token(), "after c");
     assert_eq!(results.progress().keys, 7);
     let mut asked: Vec<_> = nodes.iter().flat_map(|node| node.scans.asked()).collect();
     asked.sort_by_key(|request| request.limit);
@@ -90,23 +90,23 @@ async fn a_scan_goes_on_through_another_node_behind_what_has_come() {
 async fn a_scan_that_is_left_has_a_token_that_leaves_nothing_out() {
     let node = silent().await;
     node.scans
-        .answer(|_| vec![page("ab", "behind b", false), page("cd", "behind d", false)]);
+        .answer(|_| vec![page("ab", "after b", false), page("cd", "after d", false)]);
     let mut results = client(&node).await.scan("b").keys();
     for _ in 0..4 {
         results.next().await.unwrap().unwrap();
     }
     assert!(!results.is_done());
-    assert_eq!(results.resume_token(), "behind b");
+    assert_eq!(results.resume_token(), "after b");
 }
 
 #[tokio::test]
 async fn a_scan_ends_at_its_limit() {
     let node = silent().await;
-    node.scans.answer(|_| vec![page("ab", "behind b", false)]);
+    node.scans.answer(|_| vec![page("ab", "after b", false)]);
     let (keys, results) = all(client(&node).await.scan("b").limit(2).keys()).await;
     assert_eq!(keys, "ab");
     assert!(!results.is_done());
-    assert_eq!(results.resume_token(), "behind b");
+    assert_eq!(results.resume_token(), "after b");
 }
 
 #[tokio::test]
@@ -136,9 +136,9 @@ async fn the_time_of_a_slow_reader_is_not_that_of_the_next_call() {
     let calls = AtomicUsize::new(0);
     node.scans
         .answer(move |_| match calls.fetch_add(1, Ordering::Relaxed) {
-            0 => vec![page("a", "behind a", false), draining()],
+            0 => vec![page("a", "after a", false), draining()],
             1 => vec![draining()],
-            _ => vec![page("b", "behind b", true)],
+            _ => vec![page("b", "after b", true)],
         });
     let timeout = Duration::from_millis(200);
     let hasty = client_of(&[&node]).timeout(timeout).connect().await;
@@ -166,7 +166,7 @@ async fn a_scan_counts_and_tells_what_keys_hold() {
             ..proto::GetResponse::default()
         });
         let Answer::Get(value) = found("value") else {
-            unreachable!("it is a get")
+            unreachable!("`found` returns a get response")
         };
         page.rows[1].result = Some(value);
         vec![Ok(page)]
@@ -194,7 +194,7 @@ async fn a_watch_tells_what_happens_and_goes_on() {
         if request.resume_token.is_empty() {
             return vec![
                 Ok(told(false, "begun")),
-                Ok(told(true, "in step")),
+                Ok(told(true, "in sync")),
                 draining(),
             ];
         }
@@ -238,7 +238,7 @@ async fn a_watch_tells_what_happens_and_goes_on() {
     let second = SystemTime::UNIX_EPOCH + Duration::from_secs(1);
     assert_eq!(watch.complete_until(), Some(second));
     let asked = node.watches.asked();
-    assert_eq!(asked[1].resume_token, "in step");
+    assert_eq!(asked[1].resume_token, "in sync");
     assert!(asked[0].include_current && asked[0].omit_data);
     assert!(matches!(
         &asked[0].target,
@@ -252,8 +252,8 @@ async fn a_stream_reopens_when_its_token_expires() {
     node.scans.answer(|request: &proto::ScanRequest| {
         let expired = refused(Code::Unauthenticated, ErrorReason::Unspecified);
         match &request.resume_token[..] {
-            b"" => vec![page("a", "behind a", false), expired],
-            b"behind a" => vec![page("b", "behind b", false), expired],
+            b"" => vec![page("a", "after a", false), expired],
+            b"after a" => vec![page("b", "after b", false), expired],
             _ => vec![expired],
         }
     });

@@ -38,7 +38,7 @@ fn bucket(operation: &Op) -> &str {
     &key.as_ref().unwrap().bucket
 }
 
-/// Puts that many keys at once, and waits for all.
+/// Puts `count` keys concurrently and waits for all results.
 async fn put_all(pipeline: &Pipeline, count: usize) -> Vec<Result<(), Error>> {
     let mut puts = JoinSet::new();
     for n in 0..count {
@@ -235,7 +235,7 @@ async fn an_item_of_a_batch_with_a_request_id_is_not_sent_again_after_its_failur
     let received = node.received();
     let id = results[0].as_ref().unwrap_err().request_id().unwrap();
     assert_eq!(id.as_bytes()[..], request_id(&received[0]));
-    // The id of the batch, exclusive-or the position; unless the item has one.
+    // Each ID is the batch's ID XOR the item's index, unless the item has its own.
     let last_bytes = received.iter().map(|operation| request_id(operation)[15]);
     assert_eq!(last_bytes.collect::<Vec<_>>(), [0x83, 0x82, 7, 0x82]);
 }
@@ -253,7 +253,7 @@ async fn a_batch_sends_again_the_items_that_had_no_answer() {
     let results = client.batch_get(keys).await.unwrap();
     assert!(results.iter().all(Result::is_ok), "{results:?}");
     assert_eq!(results.len(), 3);
-    // a was answered; b ended the stream before c.
+    // The first call returned a, then ended at b before it reached c.
     assert_eq!(node.received().len(), 4);
 }
 

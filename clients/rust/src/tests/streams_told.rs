@@ -1,4 +1,4 @@
-//! What a scripted node tells each scan or watch.
+//! Scripted responses to scans and watches.
 
 use std::sync::{Arc, Mutex};
 
@@ -9,7 +9,7 @@ use super::node::Responses;
 
 type Script<Q, R> = Box<dyn Fn(&Q) -> Vec<Result<R, Status>> + Send + Sync>;
 
-/// Answers the calls of one method, and remembers them.
+/// Serves the calls of one streaming method and records their requests.
 pub(super) struct StreamsTold<Q, R> {
     script: Arc<Mutex<Option<Script<Q, R>>>>,
     asked: Arc<Mutex<Vec<Q>>>,
@@ -34,7 +34,7 @@ impl<Q, R> Default for StreamsTold<Q, R> {
 }
 
 impl<Q: Clone, R: Send + 'static> StreamsTold<Q, R> {
-    /// From now on each call is told this. It stays open after the last message.
+    /// Sets the script for later calls. Each stream stays open after its last message.
     pub(super) fn answer(
         &self,
         script: impl Fn(&Q) -> Vec<Result<R, Status>> + Send + Sync + 'static,
@@ -48,7 +48,7 @@ impl<Q: Clone, R: Send + 'static> StreamsTold<Q, R> {
 
     pub(super) fn tell(&self, request: Q) -> Response<Responses<R>> {
         let script = self.script.lock().unwrap();
-        let told = script.as_ref().expect("the test has a script")(&request);
+        let told = script.as_ref().expect("the test must set a script")(&request);
         self.asked.lock().unwrap().push(request);
         Response::new(Box::pin(iter(told).chain(pending())))
     }

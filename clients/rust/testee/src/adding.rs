@@ -1,4 +1,5 @@
-//! Adds 1 to exact counters until told to end: a message for each addition would cost more than the addition.
+//! Increments an exact counter in a loop until stopped. One runner message per addition would cost more than the
+//! addition itself.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -36,7 +37,7 @@ impl Adder {
         Ok(Self { sums, adding })
     }
 
-    /// Answers when nothing is in progress any more.
+    /// Stops adding, waits for the in-flight additions, and returns the totals.
     pub(crate) async fn end(&self) -> Result {
         self.sums.is_over.store(true, Ordering::Relaxed);
         while self.adding.lock().await.join_next().await.is_some() {}
@@ -49,7 +50,7 @@ impl Adder {
 
 async fn add_in_turn(counter: Counter, sums: Arc<Sums>) {
     while !sums.is_over.load(Ordering::Relaxed) {
-        // Without an outcome an addition counts, and only its value could not be read.
+        // An error without an outcome means that the addition counts and only reading the value failed.
         match counter.add(1).await.map_err(|error| error.outcome()) {
             Ok(_) | Err(None) => sums.acknowledged.fetch_add(1, Ordering::Relaxed),
             Err(Some(Outcome::Unknown)) => sums.unknown.fetch_add(1, Ordering::Relaxed),

@@ -1,4 +1,4 @@
-//! Scans and watches that the runner has begun, and takes from as it likes.
+//! Scans and watches that the runner starts and then reads on demand.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,7 +14,7 @@ use tokio::sync::Mutex as AsyncMutex;
 use crate::json::{self, Failure, text};
 use crate::operations::Result;
 
-/// All of a run, by the names that the runner gives them.
+/// The open scans and watches, by the name that the runner assigned.
 #[derive(Default)]
 pub(crate) struct Iterations(Mutex<HashMap<String, Arc<AsyncMutex<Iteration>>>>);
 
@@ -35,7 +35,7 @@ impl Iterations {
             }
             "take" => {
                 let found = self.all().get(name).cloned();
-                let missing = || Failure::Unknown(format!("there is no scan or watch {name:?}"));
+                let missing = || Failure::Unknown(format!("unknown scan or watch {name:?}"));
                 return found.ok_or_else(missing)?.lock().await.take(request).await;
             }
             "leave" => drop(self.all().remove(name)),
@@ -47,7 +47,7 @@ impl Iterations {
         Ok(json!({}))
     }
 
-    /// They would keep the connections of their client open.
+    /// Drops all scans and watches, which would otherwise keep their client's connections open.
     pub(crate) fn end(&self) {
         self.all().clear();
     }
@@ -57,7 +57,7 @@ impl Iterations {
     }
 }
 
-/// One of them, and all that it has given so far.
+/// A scan or watch, and the items that it has returned so far.
 struct Iteration {
     source: Source,
     given: Vec<Json>,
@@ -84,7 +84,7 @@ impl Iteration {
         })
     }
 
-    /// Waits for so many more items; without a number, for the end.
+    /// Waits for `count` more items, or for the end of the stream if the request has no count.
     async fn take(&mut self, request: &Json) -> Result {
         let count = request["count"].as_u64().unwrap_or(u64::MAX);
         let mut is_done = false;

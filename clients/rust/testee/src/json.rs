@@ -1,4 +1,5 @@
-//! The conformance protocol's JSON for the types of the client: bytes are base64, 64-bit numbers decimal text.
+//! Converts between client types and the conformance protocol's JSON. Bytes are base64, and 64-bit numbers are decimal
+//! strings.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,15 +12,15 @@ use kindred_client::{
 };
 use serde_json::{Map, Value as Json, json};
 
-/// Why a request has no result.
+/// The reason that a request failed.
 pub(crate) enum Failure {
-    /// The client failed.
+    /// The client returned an error.
     Client(Error),
-    /// The operation was cancelled by dropping its future; this client has no error for that.
+    /// The operation was canceled by dropping its future. The client has no error for this case.
     Cancelled { write: bool },
-    /// The client's types do not allow the argument.
+    /// The client's types can't represent the argument.
     Invalid(String),
-    /// The protocol has no such request.
+    /// The request is not part of the protocol.
     Unknown(String),
 }
 
@@ -85,7 +86,7 @@ pub(crate) fn bytes(json: &Json, field: &str) -> Result<Vec<u8>, Failure> {
         .map_err(|error| Failure::Invalid(format!("{field}: {error}")))
 }
 
-/// A number, or its decimal text.
+/// Parses a JSON number or a decimal string.
 pub(crate) fn number(json: &Json, field: &str) -> Result<Option<i64>, Failure> {
     let parsed = match &json[field] {
         Json::Null => return Ok(None),
@@ -94,7 +95,7 @@ pub(crate) fn number(json: &Json, field: &str) -> Result<Option<i64>, Failure> {
     };
     parsed
         .map(Some)
-        .ok_or_else(|| Failure::Invalid(format!("{field} is no whole number")))
+        .ok_or_else(|| Failure::Invalid(format!("{field} is not an integer")))
 }
 
 pub(crate) fn context(json: &Json, field: &str) -> Result<Option<Context>, Failure> {
@@ -121,11 +122,11 @@ pub(crate) fn value(json: &Json) -> Result<Value, Failure> {
     Ok(value)
 }
 
-/// The variant of an enum with that name in the proto files, less its prefix.
+/// Returns the enum variant whose proto name is `name` with `prefix` prepended.
 fn variant<E>(prefix: &str, name: &Json, find: fn(&str) -> Option<E>) -> Result<E, Failure> {
     let name = name.as_str().unwrap_or_default();
     find(&format!("{prefix}_{name}"))
-        .ok_or_else(|| Failure::Invalid(format!("there is no {prefix} {name}")))
+        .ok_or_else(|| Failure::Invalid(format!("unknown {prefix} {name}")))
 }
 
 fn level(name: &Json) -> Result<ConsistencyLevel, Failure> {
@@ -144,7 +145,7 @@ fn strength(json: &Json) -> Result<Option<Strength>, Failure> {
         return Ok(None);
     };
     let count = u32::try_from(count)
-        .map_err(|_| Failure::Invalid(format!("replicas cannot be {count}")))?;
+        .map_err(|_| Failure::Invalid(format!("invalid number of replicas: {count}")))?;
     Ok(Some(Strength::Replicas(count)))
 }
 
@@ -189,7 +190,7 @@ pub(crate) fn write_options(json: &Json) -> Result<WriteOptions, Failure> {
 pub(crate) fn expiry(json: &Json) -> Result<Option<Expiry>, Failure> {
     if let Some(ms) = number(json, "ttlMs")? {
         let ms = u64::try_from(ms)
-            .map_err(|_| Failure::Invalid("a time to live is not negative".to_owned()))?;
+            .map_err(|_| Failure::Invalid("the TTL must not be negative".to_owned()))?;
         return Ok(Some(Expiry::After(Duration::from_millis(ms))));
     }
     if let Some(ms) = number(json, "expireTimeMs")? {
@@ -199,13 +200,14 @@ pub(crate) fn expiry(json: &Json) -> Result<Option<Expiry>, Failure> {
         } else {
             SystemTime::UNIX_EPOCH.checked_add(since)
         };
-        let time = time.ok_or_else(|| Failure::Invalid("no such time".to_owned()))?;
+        let time =
+            time.ok_or_else(|| Failure::Invalid("the expiration time is out of range".to_owned()))?;
         return Ok(Some(Expiry::At(time)));
     }
     Ok((json["never"] == true).then_some(Expiry::Never))
 }
 
-// ---- Answers ------------------------------------------------------------------------------
+// ---- Results ------------------------------------------------------------------------------
 
 pub(crate) fn base64(bytes: &[u8]) -> Json {
     BASE64.encode(bytes).into()
@@ -381,7 +383,7 @@ fn reason_name(reason: ErrorReason) -> &'static str {
 }
 
 fn code_name(code: Code) -> String {
-    // Codes print themselves in camel case, and are called by their constants everywhere else.
+    // `Code` prints in camel case, but the protocol uses the upper snake case names.
     let mut name = String::new();
     for letter in format!("{code:?}").chars() {
         if letter.is_uppercase() && !name.is_empty() {

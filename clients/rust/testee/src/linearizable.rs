@@ -1,4 +1,4 @@
-//! Writes under a condition, and locks.
+//! Conditional writes and locks.
 
 use std::time::Duration;
 
@@ -94,9 +94,9 @@ pub(crate) async fn on_lock(lock: &Lock, op: &str) -> Result {
     match op {
         "unlock" => lock.release().await?,
         "held" => return Ok(json!({ "held": lock.is_held() })),
-        // Answers when the holder is told that the lock is lost.
+        // Responds when the holder learns that the lock is lost.
         "lost" => lock.lost().await,
-        op => return Err(Failure::Unknown(format!("there is no operation {op}"))),
+        op => return Err(Failure::Unknown(format!("unknown operation {op}"))),
     }
     Ok(json!({}))
 }

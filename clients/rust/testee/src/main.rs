@@ -1,5 +1,5 @@
-//! The program that clients/conformance talks to: a JSON request a line on stdin, a JSON answer a line on stdout, in any
-//! order, matched by id. It ends when stdin does.
+//! The test program that clients/conformance drives. It reads one JSON request per line from stdin, and writes one JSON
+//! response per line to stdout. Responses can come in any order and are matched by ID. It exits when stdin closes.
 
 mod adding;
 mod iterations;
@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 use crate::json::Failure;
 use crate::operations::Testee;
 
-/// The requests under way, by id, and how to cancel them.
+/// The cancellation signal of each in-flight request, by ID.
 type UnderWay = Arc<Mutex<HashMap<u64, Arc<Notify>>>>;
 
 #[tokio::main]
@@ -48,7 +48,8 @@ async fn main() {
     }
 }
 
-/// Starts a request. What others depend on (clients, sessions, pipelines, cancellations) is done on return.
+/// Starts a request. Requests that later ones depend on (clients, sessions, pipelines and cancellations) finish before
+/// this function returns.
 fn start(testee: &Arc<Testee>, under_way: &UnderWay, request: Json) {
     let id = request["id"].clone();
     if request["op"] == "cancel" {
@@ -73,7 +74,7 @@ fn start(testee: &Arc<Testee>, under_way: &UnderWay, request: Json) {
         let after = request["cancelAfterMs"].as_u64();
         let result = tokio::select! {
             result = testee.carry_out(&request) => result,
-            // Dropping the future is how an operation is cancelled.
+            // Dropping the future cancels the operation.
             () = cancel.notified() => Err(Failure::cancelled(&request)),
             () = elapse(after) => Err(Failure::cancelled(&request)),
         };
@@ -95,6 +96,6 @@ fn answer(id: &Json, result: Result<Json, Failure>) {
         Err(failure) => json!({ "id": id, "error": failure.to_json() }),
     };
     let mut output = std::io::stdout().lock();
-    // The runner may have gone.
+    // The runner may have exited.
     let _ = writeln!(output, "{line}").and_then(|()| output.flush());
 }

@@ -1,4 +1,4 @@
-//! Values that merge by themselves.
+//! CRDT operations.
 
 use std::collections::HashMap;
 use std::sync::{LazyLock, Mutex, PoisonError};
@@ -12,10 +12,10 @@ use serde_json::{Value as Json, json};
 use crate::json::{self, Failure, bytes, text};
 use crate::operations::Result;
 
-/// Exact counters by client, bucket and key: the counter in the store knows them.
+/// Exact counters by client, bucket and key. They must be reused, because the server tracks each one as a writer.
 static EXACT: LazyLock<Mutex<HashMap<[String; 3], Counter>>> = LazyLock::new(Mutex::default);
 
-/// Changes a value, or reads it.
+/// Changes or reads a CRDT value.
 pub(crate) async fn merge(client: &Client, request: &Json) -> Result {
     let bucket = text(request, "bucket");
     let key = bytes(request, "key")?;
@@ -59,7 +59,7 @@ pub(crate) async fn merge(client: &Client, request: &Json) -> Result {
             };
             value.as_ref().map(json::value_json)
         }
-        other => return Err(Failure::Unknown(format!("there is no type {other:?}"))),
+        other => return Err(Failure::Unknown(format!("unknown type {other:?}"))),
     };
     Ok(match value {
         Some(value) => json!({ "value": value }),
@@ -89,7 +89,7 @@ fn texts(request: &Json, field: &str) -> Vec<String> {
     texts.filter_map(Json::as_str).map(str::to_owned).collect()
 }
 
-/// What a request says of any type.
+/// The request options that all data types share.
 struct Options {
     path: Vec<String>,
     ttl: Option<Duration>,

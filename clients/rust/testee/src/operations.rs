@@ -1,4 +1,4 @@
-//! The operations of the conformance protocol, carried out with the client.
+//! Implements the operations of the conformance protocol with the client.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -19,7 +19,7 @@ use crate::{linearizable, merge, update};
 
 pub(crate) type Result<T = Json> = std::result::Result<T, Failure>;
 
-/// What requests name: clients, sessions, pipelines, locks.
+/// The clients, sessions, pipelines and locks that requests refer to by name.
 #[derive(Default)]
 pub(crate) struct Testee {
     clients: Mutex<HashMap<String, Open>>,
@@ -37,7 +37,7 @@ struct Open {
 }
 
 impl Testee {
-    /// Carries out what later requests depend on; `None`: the request is another.
+    /// Runs a request that later requests depend on. Returns `None` for any other request.
     pub(crate) fn set_up(&self, request: &Json) -> Option<Result> {
         match text(request, "op") {
             "hello" => Some(Ok(json!({
@@ -89,7 +89,7 @@ impl Testee {
             }
             "pipelined" => self.pipelined(request).await,
             "closePipeline" => self.close_pipeline(request).await,
-            op => Err(Failure::Unknown(format!("there is no operation {op}"))),
+            op => Err(Failure::Unknown(format!("unknown operation {op}"))),
         }
     }
 
@@ -184,7 +184,7 @@ impl Testee {
 
     async fn write_outcome(&self, request: &Json) -> Result {
         let id = json::request_id(request)?
-            .ok_or_else(|| Failure::Invalid("a request id is required".to_owned()))?;
+            .ok_or_else(|| Failure::Invalid("a request ID is required".to_owned()))?;
         let options = json::read_options(&request["read"])?;
         let outcome = self
             .client(request)?
@@ -244,12 +244,12 @@ impl Testee {
     }
 }
 
-// ---- Named things -------------------------------------------------------------------------
+// ---- Named objects ------------------------------------------------------------------------
 
 fn find<T: Clone>(among: &Mutex<HashMap<String, T>>, request: &Json, kind: &str) -> Result<T> {
     let name = text(request, kind);
     let found = among.lock().expect("not poisoned").get(name).cloned();
-    found.ok_or_else(|| Failure::Unknown(format!("there is no {kind} {name:?}")))
+    found.ok_or_else(|| Failure::Unknown(format!("unknown {kind} {name:?}")))
 }
 
 fn name<T>(among: &Mutex<HashMap<String, T>>, request: &Json, kind: &str, one: T) {
@@ -265,7 +265,7 @@ fn in_flight(request: &Json) -> Option<usize> {
 
 // ---- Operations on one key ----------------------------------------------------------------
 
-/// A client or a pipeline, whose operations take the same arguments.
+/// The operations that clients and pipelines share.
 trait KeyOperations: Stateless + Target {
     fn get(&self, bucket: &str, key: Vec<u8>) -> Get<Self>;
     fn put(&self, bucket: &str, key: Vec<u8>, value: Value) -> Put<Self>;
@@ -318,7 +318,7 @@ async fn stateless<T: KeyOperations>(target: &T, op: &str, request: &Json) -> Re
             }
             finish_touch(touch, request).await
         }
-        op => Err(Failure::Unknown(format!("there is no operation {op}"))),
+        op => Err(Failure::Unknown(format!("unknown operation {op}"))),
     }
 }
 
@@ -417,11 +417,11 @@ fn mutation(json: &Json) -> Result<Mutation> {
             let delete = delete_causality(Delete::of(bucket, key), fields)?;
             Ok(delete_arguments(delete, fields)?.into())
         }
-        _ => Err(Failure::Unknown(format!("there is no mutation {op:?}"))),
+        _ => Err(Failure::Unknown(format!("unknown mutation {op:?}"))),
     }
 }
 
-/// The name and the value of the one field of an object.
+/// Returns the name and value of an object's only field.
 pub(crate) fn only_field(json: &Json) -> (&str, &Json) {
     let mut fields = json.as_object().into_iter().flatten();
     fields

@@ -1,4 +1,4 @@
-//! Updates: the functions and the resolvers that cases name.
+//! Updates, with the functions and resolvers that test cases refer to by name.
 
 use std::collections::BTreeSet;
 use std::future::IntoFuture;
@@ -55,12 +55,12 @@ pub(crate) fn change(
             from_items(&set).into()
         },
         "keep" => |_, _| Change::Keep,
-        _ => return Err(Failure::Unknown(format!("there is no function {name:?}"))),
+        _ => return Err(Failure::Unknown(format!("unknown function {name:?}"))),
     };
     Ok(move |current: Option<&Value>| function(current, &argument))
 }
 
-/// A JSON array of texts; anything else counts as empty.
+/// Parses a JSON array of strings. Any other value counts as empty.
 fn items(value: &Value) -> BTreeSet<String> {
     serde_json::from_slice(&value.data).unwrap_or_default()
 }
