@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ceilings_double_up_to_the_limit_and_start_again() {
+    fn ceiling_doubles_up_to_the_limit_and_resets() {
         let mut backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
         for ceiling in [25, 50, 100, 200, 400, 800, 1000, 1000] {
             assert!(backoff.next_delay() <= Duration::from_millis(ceiling));

@@ -6,7 +6,7 @@ use std::task::{Context as TaskContext, Poll};
 use futures_core::Stream;
 use tokio::sync::mpsc;
 
-use crate::batch_call::{Gets, ItemResult, Items, Writes, carry_out};
+use crate::batch_call::{Gets, ItemResult, Items, Writes, execute};
 use crate::error::Error;
 use crate::operation::{Batched, Delete, OperationFuture, Put};
 use crate::proto::{self, mutation};
@@ -165,12 +165,12 @@ pub struct BatchResults<T> {
 }
 
 impl<T: Send + 'static> BatchResults<T> {
-    fn new<I: Items<Answer = T>>(client: Client, items: I) -> Self {
+    fn new<I: Items<Output = T>>(client: Client, items: I) -> Self {
         // The number of items bounds the channel.
         let (sender, results) = mpsc::unbounded_channel();
         Self {
             total: items.len(),
-            driver: Some(Box::pin(carry_out(client, items, sender))),
+            driver: Some(Box::pin(execute(client, items, sender))),
             results,
         }
     }

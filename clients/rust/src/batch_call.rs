@@ -11,13 +11,13 @@ use crate::connection::{Connection, Stub};
 use crate::error::{Error, Kind, Outcome};
 use crate::proto::{self, batch_write_response, mutation};
 use crate::retry::{self, Attempts};
-use crate::{Client, GetResult, PutResult, RequestId, answer, request};
+use crate::{Client, GetResult, PutResult, RequestId, request, results};
 
 /// An item's index and result.
 pub(crate) type ItemResult<T> = (usize, Result<T, Error>);
 
 pub(crate) trait Items: Send + Sync + 'static {
-    type Answer: Send + 'static;
+    type Output: Send + 'static;
     type Response: Send + 'static;
     const KIND: Kind;
 
@@ -29,7 +29,7 @@ pub(crate) trait Items: Send + Sync + 'static {
     fn send(
         &self,
         stub: Stub,
-        open: &[Open],
+        pending: &[Pending],
         timeout: Duration,
     ) -> impl Future<Output = Result<Streaming<Self::Response>, Status>> + Send;
 
@@ -37,7 +37,7 @@ pub(crate) trait Items: Send + Sync + 'static {
     fn result(
         response: Self::Response,
         endpoint: &str,
-    ) -> (u32, Option<Result<Self::Answer, Error>>);
+    ) -> (u32, Option<Result<Self::Output, Error>>);
 }
 
 pub(crate) struct Gets {
@@ -46,7 +46,7 @@ pub(crate) struct Gets {
 }
 
 impl Items for Gets {
-    type Answer = GetResult;
+    type Output = GetResult;
     type Response = proto::BatchGetResponse;
     const KIND: Kind = Kind::Read;
 
@@ -61,11 +61,11 @@ impl Items for Gets {
     async fn send(
         &self,
         mut stub: Stub,
-        open: &[Open],
+        pending: &[Pending],
         timeout: Duration,
     ) -> Result<Streaming<Self::Response>, Status> {
         let mut request = tonic::Request::new(proto::BatchGetRequest {
-            keys: open
+            keys: pending
                 .iter()
                 .map(|item| self.keys[item.index].clone())
                 .collect(),
@@ -78,7 +78,7 @@ impl Items for Gets {
     fn result(response: Self::Response, endpoint: &str) -> (u32, Option<Result<GetResult, Error>>) {
         let result = match (response.status, response.result) {
             (Some(status), _) => Some(Err(Error::from_item(Self::KIND, endpoint, status))),
-            (None, result) => result.map(|response| match answer::type_mismatch(&response) {
+            (None, result) => result.map(|response| match results::type_mismatch(&response) {
                 Some(status) => Err(Error::from_status(Self::KIND, endpoint, status)),
                 None => Ok(response.into()),
             }),
@@ -94,7 +94,7 @@ pub(crate) struct Writes {
 }
 
 impl Items for Writes {
-    type Answer = PutResult;
+    type Output = PutResult;
     type Response = proto::BatchWriteResponse;
     const KIND: Kind = Kind::Write;
 
@@ -117,10 +117,10 @@ impl Items for Writes {
     async fn send(
         &self,
         mut stub: Stub,
-        open: &[Open],
+        pending: &[Pending],
         timeout: Duration,
     ) -> Result<Streaming<Self::Response>, Status> {
-        let mutations = open.iter().map(|item| {
+        let mutations = pending.iter().map(|item| {
             let mut mutation = self.mutations[item.index].clone();
             if item.unknown {
                 request::mark_retried_mutation(&mut mutation);
@@ -150,7 +150,7 @@ impl Items for Writes {
 }
 
 /// An item that has no final result yet.
-pub(crate) struct Open {
+pub(crate) struct Pending {
     index: usize,
     /// True if an earlier attempt may have been applied.
     unknown: bool,
@@ -159,27 +159,27 @@ pub(crate) struct Open {
 }
 
 /// Sends the items and retries transient failures until every item has a result.
-pub(crate) async fn carry_out<I: Items>(
+pub(crate) async fn execute<I: Items>(
     client: Client,
     items: I,
-    results: mpsc::UnboundedSender<Result<ItemResult<I::Answer>, Error>>,
+    results: mpsc::UnboundedSender<Result<ItemResult<I::Output>, Error>>,
 ) {
     let inner = &client.inner;
     let mut attempts = Attempts::new(I::KIND, inner.budget());
-    let mut open: Vec<Open> = (0..items.len())
-        .map(|index| Open {
+    let mut pending: Vec<Pending> = (0..items.len())
+        .map(|index| Pending {
             index,
             unknown: false,
             failed: None,
         })
         .collect();
     loop {
-        for item in &mut open {
+        for item in &mut pending {
             item.failed = None;
         }
         let ended = match attempts.connection(&inner.endpoints, None).await {
             Ok(connection) => {
-                let round = round(&items, &connection, &attempts, &mut open, &results);
+                let round = round(&items, &connection, &attempts, &mut pending, &results);
                 match timeout_at(attempts.deadline(), round).await {
                     Ok(ended) => ended,
                     Err(_) => Err(Error::timed_out(I::KIND, connection.address())),
@@ -188,11 +188,11 @@ pub(crate) async fn carry_out<I: Items>(
             Err(error) => Err(error),
         };
         if let Err(error) = &ended {
-            for item in open.iter_mut().filter(|item| item.failed.is_none()) {
+            for item in pending.iter_mut().filter(|item| item.failed.is_none()) {
                 item.failed = Some(error.clone());
             }
         }
-        open.retain_mut(|item| {
+        pending.retain_mut(|item| {
             let Some(error) = &item.failed else {
                 return false;
             };
@@ -200,7 +200,7 @@ pub(crate) async fn carry_out<I: Items>(
             true
         });
         // Honor the longest retry delay of any item. An empty batch can also fail.
-        let slowest = open
+        let slowest = pending
             .iter()
             .filter_map(|item| item.failed.as_ref())
             .chain(ended.as_ref().err())
@@ -212,14 +212,14 @@ pub(crate) async fn carry_out<I: Items>(
             continue;
         }
         if let Err(error) = ended
-            && open.len() == items.len()
+            && pending.len() == items.len()
         {
-            let unknown = open.iter().any(|item| item.unknown);
+            let unknown = pending.iter().any(|item| item.unknown);
             let error = error.after(attempts.made(), unknown);
             let _ = results.send(Err(error.of(items.request_id(None))));
             return;
         }
-        for item in open {
+        for item in pending {
             if let Some(error) = item.failed {
                 let error = error.after(attempts.made(), item.unknown);
                 let error = error.of(items.request_id(Some(item.index)));
@@ -236,26 +236,26 @@ async fn round<I: Items>(
     items: &I,
     connection: &Connection,
     attempts: &Attempts,
-    open: &mut Vec<Open>,
-    results: &mpsc::UnboundedSender<Result<ItemResult<I::Answer>, Error>>,
+    pending: &mut Vec<Pending>,
+    results: &mpsc::UnboundedSender<Result<ItemResult<I::Output>, Error>>,
 ) -> Result<(), Error> {
     let failure = |status| retry::failure(I::KIND, connection, status);
-    let selection: Vec<usize> = open.iter().map(|item| item.index).collect();
+    let selection: Vec<usize> = pending.iter().map(|item| item.index).collect();
     let mut responses = items
-        .send(connection.stub(), open, attempts.remaining())
+        .send(connection.stub(), pending, attempts.remaining())
         .await
         .map_err(failure)?;
     while let Some(response) = responses.message().await.map_err(failure)? {
         let (position, result) = I::result(response, connection.address());
         let index = selection.get(position as usize);
-        let place = open.iter().position(|item| Some(&item.index) == index);
+        let place = pending.iter().position(|item| Some(&item.index) == index);
         let (Some(place), Some(result)) = (place, result) else {
             // Ignore duplicate and empty responses.
             continue;
         };
-        let item = &mut open[place];
+        let item = &mut pending[place];
         let result = match result {
-            Ok(answer) => Ok(answer),
+            Ok(output) => Ok(output),
             Err(error) if error.is_transient() && attempts.are_left() => {
                 item.failed = Some(error);
                 continue;
@@ -266,10 +266,10 @@ async fn round<I: Items>(
             }
         };
         let index = item.index;
-        open.swap_remove(place);
+        pending.swap_remove(place);
         let _ = results.send(Ok((index, result)));
     }
-    if open.iter().any(|item| item.failed.is_none()) {
+    if pending.iter().any(|item| item.failed.is_none()) {
         let cause = "the stream ended before all results arrived";
         return Err(Error::disconnected(I::KIND, connection.address(), cause));
     }

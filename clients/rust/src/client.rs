@@ -348,7 +348,7 @@ impl Client {
 }
 
 impl Call for Client {
-    async fn call<R: Request>(self, request: R) -> Result<R::Answer, Error> {
+    async fn call<R: Request>(self, request: R) -> Result<R::Output, Error> {
         self.call_within(request, self.inner.budget()).await
     }
 }
@@ -358,14 +358,14 @@ impl Client {
         &self,
         mut request: R,
         budget: Budget,
-    ) -> Result<R::Answer, Error> {
+    ) -> Result<R::Output, Error> {
         let id = request.identify();
-        let answer = self
+        let response = self
             .attempt(&request, budget, |stub, request, _| R::send(stub, request))
             .await
             .map_err(|error| error.of(id))?;
-        self.learn_from(request.key(), &answer);
-        Ok(answer)
+        self.learn_from(request.key(), &response);
+        Ok(response)
     }
 
     /// Sends a request with retries. The last argument of `send` is true if an earlier attempt may have been applied.
@@ -379,12 +379,12 @@ impl Client {
         R: Request,
         F: Future<Output = Result<A, Status>> + Send,
     {
-        let home = self.home_of(request.key(), budget).await;
+        let replica = self.replica_for(request.key(), budget).await;
         retry::run(
             R::KIND,
             budget,
             &self.inner.endpoints,
-            home,
+            replica,
             |connection, remaining, unknown| {
                 let mut request = request.clone();
                 if unknown {
@@ -392,9 +392,9 @@ impl Client {
                 }
                 let mut timed = tonic::Request::new(request);
                 timed.set_timeout(remaining);
-                let answer = send(connection.stub(), timed, unknown);
+                let response = send(connection.stub(), timed, unknown);
                 async move {
-                    answer
+                    response
                         .await
                         .map_err(|status| retry::failure(R::KIND, &connection, status))
                 }
@@ -404,14 +404,18 @@ impl Client {
     }
 
     /// Returns a connected replica of the key, if direct routing is on and knows one.
-    pub(crate) async fn home_of(&self, key: &proto::Key, budget: Budget) -> Option<Arc<Endpoint>> {
+    pub(crate) async fn replica_for(
+        &self,
+        key: &proto::Key,
+        budget: Budget,
+    ) -> Option<Arc<Endpoint>> {
         let router = self.inner.router.as_ref()?;
-        router.home_of(self, budget, key).await
+        router.replica_for(self, budget, key).await
     }
 
     /// Passes the map version in a response to the router.
-    pub(crate) fn learn_from(&self, key: &proto::Key, answer: &impl request::Answer) {
-        self.learn_epoch(key, answer.topology_epoch());
+    pub(crate) fn learn_from(&self, key: &proto::Key, response: &impl request::KeyResult) {
+        self.learn_epoch(key, response.topology_epoch());
     }
 
     pub(crate) fn learn_epoch(&self, key: &proto::Key, topology_epoch: Option<u64>) {

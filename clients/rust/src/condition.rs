@@ -10,7 +10,9 @@ use crate::error::{Error, Outcome};
 use crate::operation::OperationFuture;
 use crate::proto::{self, condition::Test, write_options::Strength};
 use crate::request::Request;
-use crate::{Client, ConsistencyLevel, Context, Durability, GetResult, Handoff, PutResult, answer};
+use crate::{
+    Client, ConsistencyLevel, Context, Durability, GetResult, Handoff, PutResult, results,
+};
 
 /// A condition for a write in a linearizable bucket. The server checks the condition and writes the key atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,8 +130,8 @@ impl<R: Compare> OnlyIf<R> {
             condition.is_some_and(|condition| matches!(condition.test, Some(Test::Revision(_))));
         self.client
             .attempt(&self.request, budget, |stub, request, unknown| {
-                let told = R::compare(stub, request);
-                async move { told.await?.judged(unknown && !is_certain) }
+                let response = R::compare(stub, request);
+                async move { response.await?.into_compared(unknown && !is_certain) }
             })
             .await
             .map_err(|error| error.of(id))
@@ -154,7 +156,7 @@ pub trait Compare: Request {
     fn compare(
         stub: Stub,
         request: tonic::Request<Self>,
-    ) -> impl Future<Output = Result<Told, Status>> + Send;
+    ) -> impl Future<Output = Result<CompareResponse, Status>> + Send;
 }
 
 /// The fields that conditional puts and deletes share.
@@ -167,18 +169,18 @@ pub struct Fields<'a> {
 
 /// The server's response to a conditional write.
 #[derive(Debug)]
-pub struct Told {
+pub struct CompareResponse {
     applied: bool,
     written: PutResult,
     current: Option<proto::GetResponse>,
 }
 
-impl Told {
-    fn judged(self, is_unknown: bool) -> Result<Compared, Status> {
+impl CompareResponse {
+    fn into_compared(self, is_unknown: bool) -> Result<Compared, Status> {
         if self.applied {
             return Ok(Compared::Applied(self.written));
         }
-        if let Some(status) = self.current.as_ref().and_then(answer::type_mismatch) {
+        if let Some(status) = self.current.as_ref().and_then(results::type_mismatch) {
             return Err(status);
         }
         Ok(Compared::Refused(Refused {
@@ -208,9 +210,9 @@ macro_rules! compare {
             async fn compare(
                 mut stub: Stub,
                 request: tonic::Request<Self>,
-            ) -> Result<Told, Status> {
+            ) -> Result<CompareResponse, Status> {
                 let mut response = stub.$method(request).await?.into_inner();
-                Ok(Told {
+                Ok(CompareResponse {
                     applied: response.applied(),
                     current: response.current.take(),
                     written: response.into(),

@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_token_goes_with_each_call_and_is_not_shown() {
+    fn sends_the_token_with_each_call_and_hides_it_from_debug() {
         let mut authorization = Authorization::new(Some(Arc::new(|| "secret".to_owned())));
         let request = authorization.call(Request::new(())).unwrap();
         assert_eq!(

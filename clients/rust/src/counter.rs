@@ -37,42 +37,42 @@ struct Queue {
     sender: Option<JoinHandle<()>>,
     /// The sum of additions that were applied after their futures were dropped. An exact counter undoes them in its
     /// next call.
-    given_up: i64,
+    abandoned: i64,
 }
 
 struct Addition {
     amount: i64,
-    answer: oneshot::Sender<Result<i64, Error>>,
+    reply: oneshot::Sender<Result<i64, Error>>,
 }
 
 /// Waits for the result of an addition.
 struct Waiter<'a> {
     queue: &'a Mutex<Queue>,
     amount: i64,
-    answered: oneshot::Receiver<Result<i64, Error>>,
+    receiver: oneshot::Receiver<Result<i64, Error>>,
 }
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        self.answered.close();
+        self.receiver.close();
         // The result arrived, but the caller never received it.
-        if let Ok(answer) = self.answered.try_recv()
-            && is_counted(&answer)
+        if let Ok(reply) = self.receiver.try_recv()
+            && is_counted(&reply)
         {
-            lock(self.queue).give_up(self.amount);
+            lock(self.queue).abandon(self.amount);
         }
     }
 }
 
 impl Queue {
-    fn give_up(&mut self, amount: i64) {
-        self.given_up = self.given_up.wrapping_add(amount);
+    fn abandon(&mut self, amount: i64) {
+        self.abandoned = self.abandoned.wrapping_add(amount);
     }
 }
 
 /// Returns true if the addition was applied. An error without an outcome means that only reading the value failed.
-fn is_counted(answer: &Result<i64, Error>) -> bool {
-    answer
+fn is_counted(reply: &Result<i64, Error>) -> bool {
+    reply
         .as_ref()
         .err()
         .is_none_or(|error| error.outcome().is_none())
@@ -114,10 +114,10 @@ impl Counter {
     /// Dropping the future cancels the addition if it hasn't been sent yet. If it has been sent, an exact counter
     /// undoes it in its next call.
     pub async fn add(&self, amount: i64) -> Result<i64, Error> {
-        let (answer, answered) = oneshot::channel();
+        let (reply, receiver) = oneshot::channel();
         {
             let mut queue = lock(&self.queue);
-            queue.waiting.push_back(Addition { amount, answer });
+            queue.waiting.push_back(Addition { amount, reply });
             // A task that finished without clearing `sender` was dropped with its runtime.
             if queue.sender.as_ref().is_none_or(JoinHandle::is_finished) {
                 let sender = send_waiting(
@@ -131,9 +131,9 @@ impl Counter {
         let mut waiter = Waiter {
             queue: &self.queue,
             amount,
-            answered,
+            receiver,
         };
-        (&mut waiter.answered).await.unwrap_or_else(|_| {
+        (&mut waiter.receiver).await.unwrap_or_else(|_| {
             let message = "the runtime that sent the call has shut down";
             Err(Error::local(Kind::Write, Code::Cancelled, message).after(1, true))
         })
@@ -150,15 +150,15 @@ async fn send_waiting(field: Field, queue: Arc<Mutex<Queue>>, exact: Option<Exac
     while let Some((sum, additions)) = take_waiting(&queue) {
         let changed = match &exact {
             Some(row) => {
-                let given_up = mem::take(&mut lock(&queue).given_up);
-                exact::add(&field, row, sum, given_up).await
+                let abandoned = mem::take(&mut lock(&queue).abandoned);
+                exact::add(&field, row, sum, abandoned).await
             }
             None => field.change(Change::Count(sum)).await,
         };
         let result = changed.map(|value| value.count.unwrap_or_default());
-        for Addition { amount, answer } in additions {
-            if answer.send(result.clone()).is_err() && is_counted(&result) {
-                lock(&queue).give_up(amount);
+        for Addition { amount, reply } in additions {
+            if reply.send(result.clone()).is_err() && is_counted(&result) {
+                lock(&queue).abandon(amount);
             }
         }
     }
@@ -167,9 +167,7 @@ async fn send_waiting(field: Field, queue: Arc<Mutex<Queue>>, exact: Option<Exac
 /// Dequeues as many additions as fit in one change without overflow, and returns them with their sum.
 fn take_waiting(queue: &Mutex<Queue>) -> Option<(i64, Vec<Addition>)> {
     let mut queue = lock(queue);
-    queue
-        .waiting
-        .retain(|addition| !addition.answer.is_closed());
+    queue.waiting.retain(|addition| !addition.reply.is_closed());
     let mut sum = 0_i64;
     let mut additions = Vec::new();
     while let Some(next) = queue.waiting.front()

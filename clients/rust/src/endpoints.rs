@@ -17,19 +17,19 @@ pub(crate) type Connector =
 /// A client's endpoints: the configured ones, used in round-robin order, and the ones that direct routing discovered.
 pub(crate) struct Endpoints {
     given: Vec<Arc<Endpoint>>,
-    learned: RwLock<HashMap<String, Kept>>,
+    learned: RwLock<HashMap<String, Maintained>>,
     next: AtomicUsize,
     changed: Arc<watch::Sender<()>>,
     connector: Connector,
     authorization: Authorization,
     /// The tasks that maintain the connections. They are aborted when the client is dropped.
-    keepers: Mutex<JoinSet<()>>,
+    tasks: Mutex<JoinSet<()>>,
 }
 
 /// An endpoint and the task that keeps it connected.
-struct Kept {
+struct Maintained {
     endpoint: Arc<Endpoint>,
-    keeper: AbortHandle,
+    task: AbortHandle,
 }
 
 impl Endpoints {
@@ -45,7 +45,7 @@ impl Endpoints {
             changed: Arc::new(watch::Sender::new(())),
             connector,
             authorization,
-            keepers: Mutex::default(),
+            tasks: Mutex::default(),
         };
         endpoints.given = addresses
             .into_iter()
@@ -82,33 +82,33 @@ impl Endpoints {
     /// Removes the discovered endpoints that are not in `addresses`. Their in-flight calls can still finish.
     pub(crate) fn retain(&self, addresses: &HashSet<String>) {
         let mut learned = self.learned.write().unwrap_or_else(PoisonError::into_inner);
-        learned.retain(|address, Kept { keeper, .. }| {
+        learned.retain(|address, Maintained { task, .. }| {
             let stays = addresses.contains(address);
             if !stays {
-                keeper.abort();
+                task.abort();
             }
             stays
         });
         drop(learned);
-        let mut keepers = self.keepers.lock().unwrap_or_else(PoisonError::into_inner);
-        while keepers.try_join_next().is_some() {}
+        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        while tasks.try_join_next().is_some() {}
     }
 
     /// Connects to the addresses, and waits up to `within` for each attempt to succeed or fail.
     pub(crate) async fn connect_to(&self, addresses: impl Iterator<Item = &str>, within: Duration) {
         let wanted: Vec<_> = addresses.filter_map(|address| self.at(address)).collect();
-        let settled =
+        let attempted =
             |one: &Arc<Endpoint>| one.connection().is_some() || one.last_failure().is_some();
         let mut changed = self.changed.subscribe();
-        let all_settled = async {
-            while !wanted.iter().all(settled) {
+        let all_attempted = async {
+            while !wanted.iter().all(attempted) {
                 if changed.changed().await.is_err() {
                     return;
                 }
             }
         };
         // Treat a timeout like a failed connection.
-        let _ = timeout(within, all_settled).await;
+        let _ = timeout(within, all_attempted).await;
     }
 
     /// Returns the next usable connection, preferring endpoints other than `avoided`. Waits while endpoints are
@@ -143,19 +143,19 @@ impl Endpoints {
             .zip(&failures)
             .map(|(one, failure)| NoConnection::new(&one.address, failure.as_deref()))
             .collect();
-        no_connection::sentence(&problems)
+        no_connection::summarize(&problems)
     }
 
     fn usable(&self, avoided: Option<&str>) -> Option<Connection> {
         let start = self.next.fetch_add(1, Ordering::Relaxed);
-        let in_turn = || {
+        let round_robin = || {
             let count = self.given.len();
             (0..count).map(move |i| &self.given[(start.wrapping_add(i)) % count])
         };
-        in_turn()
+        round_robin()
             .filter(|one| Some(one.address.as_str()) != avoided)
             .find_map(Endpoint::connection)
-            .or_else(|| in_turn().find_map(Endpoint::connection))
+            .or_else(|| round_robin().find_map(Endpoint::connection))
             .or_else(|| self.usable_learned())
     }
 
@@ -166,17 +166,17 @@ impl Endpoints {
         learned.values().find_map(|one| one.endpoint.connection())
     }
 
-    fn open(&self, address: String) -> Result<Kept, tonic::transport::Error> {
+    fn open(&self, address: String) -> Result<Maintained, tonic::transport::Error> {
         let target = (self.connector)(&address)?;
         let endpoint = Arc::new(Endpoint::new(address, Arc::clone(&self.changed)));
-        let kept = Arc::clone(&endpoint);
+        let maintained = Arc::clone(&endpoint);
         let authorization = self.authorization.clone();
-        let keeper = self
-            .keepers
+        let task = self
+            .tasks
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .spawn(async move { kept.keep_connected(target, authorization).await });
-        Ok(Kept { endpoint, keeper })
+            .spawn(async move { maintained.keep_connected(target, authorization).await });
+        Ok(Maintained { endpoint, task })
     }
 }
 
@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn endpoints_of_nodes_that_have_left_are_closed() {
+    async fn closes_endpoints_of_removed_nodes() {
         let mut listeners = Vec::new();
         let mut addresses = Vec::new();
         for _ in 0..3 {

@@ -204,7 +204,7 @@ impl Error {
     }
 
     /// Creates the error for an operation that was rejected because its stream was opened with an outdated token.
-    pub(crate) fn earlier_token(kind: Kind, endpoint: &str) -> Self {
+    pub(crate) fn outdated_token(kind: Kind, endpoint: &str) -> Self {
         let mut error = Self::unreachable(kind, "the stream was opened with an outdated token");
         error.0.endpoint = Some(endpoint.to_owned());
         error
@@ -266,7 +266,7 @@ impl Error {
         }
         let detail = status::detail_of(&status);
         let broken = detail.is_none() && status::is_broken_connection(&status);
-        let refused = broken && status::is_refused_connection(&status);
+        let never_connected = broken && status::is_connect_error(&status);
         let message = if broken {
             format!(
                 "lost the connection to {endpoint}: {}",
@@ -283,7 +283,7 @@ impl Error {
             error.0.transient = true;
             error.0.broken = true;
         }
-        if refused {
+        if never_connected {
             error.0.outcome = kind.outcome(Outcome::NotApplied);
         }
         error.0.endpoint = Some(endpoint.to_owned());
@@ -300,8 +300,8 @@ impl Error {
     }
 
     fn failed(kind: Kind, code: Code, message: String, detail: Option<ErrorDetail>) -> Self {
-        let told = detail.as_ref().map(ErrorDetail::write_outcome);
-        let outcome = match told {
+        let reported = detail.as_ref().map(ErrorDetail::write_outcome);
+        let outcome = match reported {
             Some(proto::WriteOutcome::NotApplied) => Outcome::NotApplied,
             _ => Outcome::Unknown,
         };
@@ -332,7 +332,7 @@ impl Error {
     }
 
     /// Creates the error for a lock that is still held after `tries` attempts. `context` covers the holder's value.
-    pub(crate) fn held_by_others(message: String, context: &Context, tries: u32) -> Self {
+    pub(crate) fn lock_held(message: String, context: &Context, tries: u32) -> Self {
         let detail = ErrorDetail {
             reason: ErrorReason::KeyExists.into(),
             write_outcome: proto::WriteOutcome::NotApplied.into(),

@@ -17,30 +17,30 @@ pub(crate) struct Row {
     /// The sum of all additions that definitely count.
     total: i64,
     /// True if a failed call may have added more. The next successful call removes that amount.
-    unsettled: bool,
+    uncertain: bool,
 }
 
-/// Adds `amount` by sending the running total of all additions so far. Only one call runs at a time. `given_up` was
+/// Adds `amount` by sending the running total of all additions so far. Only one call runs at a time. `abandoned` was
 /// applied for callers that stopped waiting, and is subtracted from the total.
 pub(crate) async fn add(
     field: &Field,
     row: &Mutex<Option<Row>>,
     amount: i64,
-    given_up: i64,
+    abandoned: i64,
 ) -> Result<MergedValue, Error> {
     let mut known = row.lock().await;
     if let Some(row) = known.as_mut()
-        && given_up != 0
-        && let Some(total) = row.total.checked_sub(given_up)
+        && abandoned != 0
+        && let Some(total) = row.total.checked_sub(abandoned)
     {
         row.total = total;
-        row.unsettled = true;
+        row.uncertain = true;
     }
     let mut is_new = false;
     loop {
-        // Start a new row if the 64-bit total would overflow. An unsettled row must be corrected first, because no
-        // other row can remove its uncertain additions.
-        let usable = |row: &Row| row.unsettled || row.total.checked_add(amount).is_some();
+        // Start a new row if the 64-bit total would overflow. An uncertain row must be corrected first, because no
+        // other row can remove its failed additions.
+        let usable = |row: &Row| row.uncertain || row.total.checked_add(amount).is_some();
         let row = match known.take().filter(usable) {
             Some(row) => row,
             None => begin(field).await?,
@@ -48,7 +48,7 @@ pub(crate) async fn add(
         let row = known.insert(row);
         let sum = row.total.checked_add(amount);
         let error = match row.send(field, sum.unwrap_or(row.total)).await {
-            Ok(updated) if sum.is_some() => return field.shown(updated).await,
+            Ok(updated) if sum.is_some() => return field.value_after(updated).await,
             Ok(_) => continue,
             Err(error) => error,
         };
@@ -56,7 +56,7 @@ pub(crate) async fn add(
             return Err(error);
         }
         // A new row can't remove uncertain additions from the old one, so the caller must get the error.
-        let is_final = is_new || row.unsettled;
+        let is_final = is_new || row.uncertain;
         *known = None;
         if is_final {
             return Err(error);
@@ -74,14 +74,14 @@ impl Row {
             total,
         });
         // Set the flag before sending, in case this future is dropped.
-        let before = mem::replace(&mut self.unsettled, true);
+        let before = mem::replace(&mut self.uncertain, true);
         let sent = field.update(change).await;
         match &sent {
             Ok(_) => {
                 self.total = total;
-                self.unsettled = false;
+                self.uncertain = false;
             }
-            Err(error) if error.outcome() == Some(Outcome::NotApplied) => self.unsettled = before,
+            Err(error) if error.outcome() == Some(Outcome::NotApplied) => self.uncertain = before,
             Err(_) => {}
         }
         sent
@@ -94,6 +94,6 @@ async fn begin(field: &Field) -> Result<Row, Error> {
         writer_id: begun.await?.writer_id.unwrap_or_default(),
         sequence: 0,
         total: 0,
-        unsettled: false,
+        uncertain: false,
     })
 }

@@ -39,7 +39,7 @@ impl Field {
 
     /// Applies the change and returns the field's resulting value.
     pub(crate) async fn change(&self, change: Change) -> Result<MergedValue, Error> {
-        self.shown(self.update(change).await?).await
+        self.value_after(self.update(change).await?).await
     }
 
     pub(crate) async fn update(&self, change: Change) -> Result<proto::UpdateResponse, Error> {
@@ -70,7 +70,10 @@ impl Field {
     }
 
     /// Returns the field's value after a change.
-    pub(crate) async fn shown(&self, updated: proto::UpdateResponse) -> Result<MergedValue, Error> {
+    pub(crate) async fn value_after(
+        &self,
+        updated: proto::UpdateResponse,
+    ) -> Result<MergedValue, Error> {
         match updated.value {
             Some(value) => Ok(self.field_of(value)),
             // The value was too large to include in the response.
@@ -122,18 +125,18 @@ impl Field {
     {
         let inner = &self.client.inner;
         let budget = inner.budget();
-        let home = self.client.home_of(&self.key, budget).await;
+        let replica = self.client.replica_for(&self.key, budget).await;
         let mut is_retry = false;
         retry::run(
             kind,
             budget,
             &inner.endpoints,
-            home,
+            replica,
             |connection, remaining, _| {
-                let answer = send(connection.stub(), remaining, is_retry);
+                let response = send(connection.stub(), remaining, is_retry);
                 is_retry = true;
                 async move {
-                    answer
+                    response
                         .await
                         .map_err(|status| retry::failure(kind, &connection, status))
                 }

@@ -51,7 +51,6 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod answer;
 mod backoff;
 mod batch;
 mod batch_call;
@@ -74,6 +73,7 @@ mod placement;
 pub mod proto;
 mod request;
 mod resolver;
+mod results;
 mod resumed;
 mod retry;
 mod scan;
@@ -86,10 +86,6 @@ mod value;
 mod version;
 mod watch;
 
-pub use answer::{
-    Absent, Conflict, Found, GetResult, PutResult, ReadReport, TouchResult, WriteOutcome,
-    WriteReport,
-};
 pub use batch::{BatchGet, BatchResults, BatchWrite, Mutation};
 pub use builder::ClientBuilder;
 pub use client::Client;
@@ -107,6 +103,10 @@ pub use proto::{
     BlindWrite, ConflictMode, ConsistencyLevel, Durability, ErrorDetail, ErrorReason, Handoff,
 };
 pub use resolver::{Resolver, last_writer, union};
+pub use results::{
+    Absent, Conflict, Found, GetResult, PutResult, ReadReport, TouchResult, WriteOutcome,
+    WriteReport,
+};
 pub use scan::{Entry, KeyState, Scan, ScanProgress, ScanResults};
 pub use session::Session;
 pub use tonic::Code;

@@ -83,7 +83,7 @@ impl Acquire {
                     unresolved = None;
                     let name = String::from_utf8_lossy(&self.name);
                     let message = format!("the lock {name:?} is held{by}");
-                    Error::held_by_others(message, &context, tries)
+                    Error::lock_held(message, &context, tries)
                 }
                 Err(error) if is_worth_waiting(&error, tries == 1) => error,
                 Err(error) => return Err(error),
@@ -167,7 +167,7 @@ impl Acquire {
         }
         Ok(Some(Lock {
             token: taken.revision.unwrap_or_default(),
-            keeper: tokio::spawn(keep(Arc::clone(&held))).abort_handle(),
+            renewer: tokio::spawn(renew(Arc::clone(&held))).abort_handle(),
             held,
         }))
     }
@@ -205,7 +205,7 @@ impl IntoFuture for Acquire {
 pub struct Lock {
     held: Arc<Held>,
     token: u64,
-    keeper: AbortHandle,
+    renewer: AbortHandle,
 }
 
 impl Lock {
@@ -234,7 +234,7 @@ impl Lock {
     /// Releases the lock. This is safe to call if the lock was lost. If the release fails, the lock expires after its
     /// [TTL](Acquire::ttl).
     pub async fn release(&self) -> Result<(), Error> {
-        self.keeper.abort();
+        self.renewer.abort();
         let held = &self.held;
         held.state.send_replace(None);
         let deleted = held
@@ -243,7 +243,7 @@ impl Lock {
             .options(exact())
             .context(&held.context);
         match deleted.await {
-            Err(error) if !is_others(&error) => Err(error),
+            Err(error) if !is_lost(&error) => Err(error),
             _ => Ok(()),
         }
     }
@@ -251,7 +251,7 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        self.keeper.abort();
+        self.renewer.abort();
     }
 }
 
@@ -295,14 +295,14 @@ impl Held {
                 Ok(true)
             }
             Ok(_) => Ok(false),
-            Err(error) if is_others(&error) => Ok(false),
+            Err(error) if is_lost(&error) => Ok(false),
             Err(error) => Err(error),
         }
     }
 }
 
 /// Renews the lease periodically until the lock is lost.
-async fn keep(held: Arc<Held>) {
+async fn renew(held: Arc<Held>) {
     // Renew often enough that two renewals can fail before the lease ends.
     let interval = held.ttl.mul_f64(0.3);
     let Some(until) = *held.state.borrow() else {
@@ -339,7 +339,7 @@ fn exact() -> WriteOptions {
 }
 
 /// Returns true if the key has been written since the lock was acquired, which means that the lock is lost.
-fn is_others(error: &Error) -> bool {
+fn is_lost(error: &Error) -> bool {
     matches!(
         error.reason(),
         ErrorReason::Conflict | ErrorReason::RequestForgotten

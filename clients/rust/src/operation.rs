@@ -41,10 +41,10 @@ pub enum Expiry {
 }
 
 macro_rules! operation {
-    ($name:ident, $request:ty, $answer:ty) => {
+    ($name:ident, $request:ty, $output:ty) => {
         impl<T: Target> IntoFuture for $name<T> {
-            type Output = Result<$answer, Error>;
-            type IntoFuture = OperationFuture<$answer>;
+            type Output = Result<$output, Error>;
+            type IntoFuture = OperationFuture<$output>;
 
             fn into_future(self) -> Self::IntoFuture {
                 Box::pin(self.target.call::<$request>(self.request))

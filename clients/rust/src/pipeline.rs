@@ -19,7 +19,7 @@ use crate::proto::{
 };
 use crate::request::{self, Call, Request};
 use crate::retry;
-use crate::{Client, Value, answer};
+use crate::{Client, Value, results};
 
 /// A group of operations is sent when it reaches either limit, or as soon as the previous group has been sent.
 const GROUP_OPERATIONS_MAX: usize = 1_000;
@@ -65,13 +65,13 @@ struct Inner {
     in_flight: usize,
     permits: Semaphore,
     /// The open stream of each endpoint.
-    lanes: Mutex<HashMap<String, Lane>>,
+    streams: Mutex<HashMap<String, OpenStream>>,
     /// The tasks that drive the streams. They are aborted when the pipeline is dropped.
-    carriers: Mutex<JoinSet<()>>,
+    drivers: Mutex<JoinSet<()>>,
 }
 
 /// An open stream to one endpoint.
-struct Lane {
+struct OpenStream {
     /// The queue of operations to send.
     entries: mpsc::UnboundedSender<Entry>,
     /// The token that the stream was opened with, or an older one.
@@ -84,7 +84,7 @@ type Token = Option<MetadataValue<Ascii>>;
 struct Entry {
     operation: operation::Op,
     timeout: Duration,
-    answer: Waiter,
+    reply: Waiter,
 }
 
 type Waiter = oneshot::Sender<Result<OperationResult, Status>>;
@@ -98,8 +98,8 @@ impl Pipeline {
                 client,
                 in_flight,
                 permits: Semaphore::new(in_flight),
-                lanes: Mutex::default(),
-                carriers: Mutex::default(),
+                streams: Mutex::default(),
+                drivers: Mutex::default(),
             }),
         }
     }
@@ -152,12 +152,12 @@ impl Pipeline {
             inner.permits.close();
             permits.forget();
         }
-        inner.lanes().clear();
+        inner.streams().clear();
     }
 }
 
 impl Call for Pipeline {
-    async fn call<R: Request>(self, mut request: R) -> Result<R::Answer, Error> {
+    async fn call<R: Request>(self, mut request: R) -> Result<R::Output, Error> {
         let inner = &*self.inner;
         let Ok(_permit) = inner.permits.acquire().await else {
             let message = "the pipeline is closed";
@@ -172,20 +172,20 @@ impl Call for Pipeline {
         }
         let client = &inner.client;
         let budget = client.inner.budget();
-        let home = client.home_of(&key, budget).await;
-        let answered = retry::run(
+        let replica = client.replica_for(&key, budget).await;
+        let response = retry::run(
             R::KIND,
             budget,
             &client.inner.endpoints,
-            home,
+            replica,
             |connection, remaining, unknown| {
                 let mut operation = operation.clone();
                 if unknown {
                     request::mark_retry(&mut operation);
                 }
-                let (answer, token) = inner.queue(&connection, operation, remaining);
+                let (reply, token) = inner.queue(&connection, operation, remaining);
                 async move {
-                    let result = match answer.await {
+                    let result = match reply.await {
                         Ok(Ok(result)) => result,
                         Ok(Err(status)) => {
                             return Err(retry::failure(R::KIND, &connection, status));
@@ -196,26 +196,26 @@ impl Call for Pipeline {
                         if status.code == Code::Unauthenticated as i32
                             && inner.has_renewed(connection.address(), token.as_ref())
                         {
-                            return Err(Error::earlier_token(R::KIND, connection.address()));
+                            return Err(Error::outdated_token(R::KIND, connection.address()));
                         }
                         return Err(Error::from_item(R::KIND, connection.address(), status));
                     }
                     if let Some(operation_result::Result::Get(response)) = &result.result
-                        && let Some(status) = answer::type_mismatch(response)
+                        && let Some(status) = results::type_mismatch(response)
                     {
                         return Err(retry::failure(R::KIND, &connection, status));
                     }
                     result
                         .result
-                        .and_then(R::answer)
+                        .and_then(R::from_pipeline)
                         .ok_or_else(|| disconnected(R::KIND, &connection))
                 }
             },
         )
         .await
         .map_err(|error| error.of(id))?;
-        client.learn_from(&key, &answered);
-        Ok(answered)
+        client.learn_from(&key, &response);
+        Ok(response)
     }
 }
 
@@ -232,16 +232,16 @@ impl Inner {
         operation: operation::Op,
         timeout: Duration,
     ) -> (oneshot::Receiver<Result<OperationResult, Status>>, Token) {
-        let (answer, answered) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let entry = Entry {
             operation,
             timeout,
-            answer,
+            reply,
         };
-        let mut lanes = self.lanes();
-        let entry = match lanes.get(connection.address()) {
-            Some(lane) => match lane.entries.send(entry) {
-                Ok(()) => return (answered, lane.token.clone()),
+        let mut streams = self.streams();
+        let entry = match streams.get(connection.address()) {
+            Some(stream) => match stream.entries.send(entry) {
+                Ok(()) => return (response, stream.token.clone()),
                 Err(error) => error.0,
             },
             None => entry,
@@ -250,15 +250,15 @@ impl Inner {
         // This can't fail, because the receiver is still in scope.
         let _ = sender.send(entry);
         let token = self.token();
-        let lane = Lane {
+        let stream = OpenStream {
             entries: sender,
             token: token.clone(),
         };
-        lanes.insert(connection.address().to_owned(), lane);
-        let mut carriers = self.carriers.lock().unwrap_or_else(PoisonError::into_inner);
-        while carriers.try_join_next().is_some() {}
-        carriers.spawn(carry(connection.clone(), entries));
-        (answered, token)
+        streams.insert(connection.address().to_owned(), stream);
+        let mut drivers = self.drivers.lock().unwrap_or_else(PoisonError::into_inner);
+        while drivers.try_join_next().is_some() {}
+        drivers.spawn(drive(connection.clone(), entries));
+        (response, token)
     }
 
     /// Returns the token that a new stream would use.
@@ -273,18 +273,18 @@ impl Inner {
         if self.token().as_ref() == token {
             return false;
         }
-        let mut lanes = self.lanes();
-        if lanes
+        let mut streams = self.streams();
+        if streams
             .get(address)
-            .is_some_and(|lane| lane.token.as_ref() == token)
+            .is_some_and(|stream| stream.token.as_ref() == token)
         {
-            lanes.remove(address);
+            streams.remove(address);
         }
         true
     }
 
-    fn lanes(&self) -> std::sync::MutexGuard<'_, HashMap<String, Lane>> {
-        self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn streams(&self) -> std::sync::MutexGuard<'_, HashMap<String, OpenStream>> {
+        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -298,23 +298,23 @@ impl fmt::Debug for Pipeline {
 
 /// Drives one stream. Sends queued operations in groups and delivers the responses until the stream ends or the queue
 /// closes. Then fails the remaining operations with the stream's status.
-async fn carry(connection: Connection, mut entries: mpsc::UnboundedReceiver<Entry>) {
+async fn drive(connection: Connection, mut entries: mpsc::UnboundedReceiver<Entry>) {
     let waiting = Waiting::default();
     // One group can wait while another is being written. The next group grows during that time.
     let (groups, requests) = mpsc::channel(1);
     let status = {
-        let mut answers = pin!(read(&connection, requests, &waiting));
+        let mut responses = pin!(read(&connection, requests, &waiting));
         let operations = pin!(write(&mut entries, groups, &waiting));
         tokio::select! {
-            status = &mut answers => status,
-            () = operations => answers.await,
+            status = &mut responses => status,
+            () = operations => responses.await,
         }
     };
     // Later operations go to a new stream.
     entries.close();
     while let Ok(entry) = entries.try_recv() {
         // The caller may have stopped waiting.
-        let _ = entry.answer.send(Err(status.clone()));
+        let _ = entry.reply.send(Err(status.clone()));
     }
     for (_, waiter) in waiting.into_inner().unwrap_or_else(PoisonError::into_inner) {
         let _ = waiter.send(Err(status.clone()));
@@ -343,7 +343,7 @@ async fn write(
         let mut group = Vec::with_capacity(queued.len());
         let mut bytes = 0;
         for entry in queued.drain(..) {
-            if entry.answer.is_closed() {
+            if entry.reply.is_closed() {
                 // The operation was canceled while it was queued.
                 continue;
             }
@@ -360,7 +360,7 @@ async fn write(
                     return;
                 }
             }
-            lock(waiting).insert(next_id, entry.answer);
+            lock(waiting).insert(next_id, entry.reply);
             next_id += 1;
             bytes += length;
             group.push(operation);

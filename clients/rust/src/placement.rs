@@ -64,7 +64,7 @@ impl Placement {
 
     /// Returns the node IDs of the replicas for a token, in preference order.
     pub fn homes(&self, token: u64) -> impl Iterator<Item = &str> {
-        self.home_nodes(token).map(|node| node.id.as_str())
+        self.replica_nodes(token).map(|node| node.id.as_str())
     }
 
     /// Returns the version of the cluster map that the table comes from.
@@ -77,7 +77,7 @@ impl Placement {
         self.nodes.iter().map(|node| node.address.as_str())
     }
 
-    fn home_nodes(&self, token: u64) -> impl Iterator<Item = &proto::PlacementNode> {
+    fn replica_nodes(&self, token: u64) -> impl Iterator<Item = &proto::PlacementNode> {
         let first = partition(token, self.partition_bits) * self.replication;
         self.homes[first..first + self.replication]
             .iter()
@@ -174,13 +174,13 @@ pub(crate) struct Router {
 struct Table {
     placement: RwLock<Option<Arc<Placement>>>,
     /// The time of the last fetch. The lock is held during a fetch.
-    asked_at: Arc<tokio::sync::Mutex<Option<Instant>>>,
+    fetched_at: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
 
 impl Router {
     /// Returns the key's first connected replica, or `None` if the caller should use any endpoint. Waits briefly for
     /// the bucket's first table.
-    pub(crate) async fn home_of(
+    pub(crate) async fn replica_for(
         &self,
         client: &Client,
         budget: Budget,
@@ -191,12 +191,12 @@ impl Router {
             table.fetch(client, &key.bucket);
             // Don't let an unresponsive node use up the deadline. Running without a table only costs an extra hop.
             let remaining = budget.deadline.saturating_duration_since(Instant::now());
-            let _ = timeout(FIRST_WITHIN.min(remaining / 2), table.asked_at.lock()).await;
+            let _ = timeout(FIRST_WITHIN.min(remaining / 2), table.fetched_at.lock()).await;
         }
         let placement = table.placement()?;
         let endpoints = &client.inner.endpoints;
         placement
-            .home_nodes(Placement::token_of(key))
+            .replica_nodes(Placement::token_of(key))
             .filter_map(|node| endpoints.at(&node.address))
             .find(|endpoint| endpoint.connection().is_some())
     }
@@ -237,13 +237,13 @@ impl Table {
     /// Fetches the table in the background, unless a fetch is in progress or was tried recently. Failures are ignored,
     /// because a missing or stale table only costs an extra hop.
     fn fetch(self: &Arc<Self>, client: &Client, bucket: &str) {
-        let Ok(mut asked_at) = Arc::clone(&self.asked_at).try_lock_owned() else {
+        let Ok(mut fetched_at) = Arc::clone(&self.fetched_at).try_lock_owned() else {
             return;
         };
-        if asked_at.is_some_and(|at| at.elapsed() < REFRESH_MIN) {
+        if fetched_at.is_some_and(|at| at.elapsed() < REFRESH_MIN) {
             return;
         }
-        *asked_at = Some(Instant::now());
+        *fetched_at = Some(Instant::now());
         let table = Arc::clone(self);
         let inner = Arc::clone(&client.inner);
         let bucket = bucket.to_owned();
@@ -259,7 +259,7 @@ impl Table {
                     endpoints.retain(&router.addresses());
                 }
             }
-            drop(asked_at);
+            drop(fetched_at);
         });
     }
 }
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_and_partitions_are_those_of_the_shared_vectors() {
+    fn tokens_and_partitions_match_the_golden_vectors() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/../../test/golden/key-tokens.json"
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn the_top_bits_of_the_token_choose_the_homes() {
+    fn top_bits_of_the_token_select_the_replicas() {
         let placement = Placement::try_from(table(1, 2, vec![0, 1, 2, 0])).unwrap();
         let homes = |token| placement.homes(token).collect::<Vec<_>>();
         assert_eq!(homes(0), ["n1", "n2"]);
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_with_holes_is_refused() {
+    fn rejects_an_invalid_table() {
         for broken in [
             table(1, 2, vec![0, 1, 2]),
             table(1, 2, vec![0, 1, 2, 3]),

@@ -7,18 +7,18 @@ use crate::connection::Stub;
 use crate::error::{Error, Kind};
 use crate::options::RequestId;
 use crate::proto::{self, mutation, operation, operation_result};
-use crate::{Context, GetResult, PutResult, TouchResult, answer};
+use crate::{Context, GetResult, PutResult, TouchResult, results};
 
 /// Runs operations. The trait is sealed: other crates can't name or implement it.
 pub trait Call {
     /// Runs one operation.
-    fn call<R: Request>(self, request: R) -> impl Future<Output = Result<R::Answer, Error>> + Send;
+    fn call<R: Request>(self, request: R) -> impl Future<Output = Result<R::Output, Error>> + Send;
 }
 
 /// The wire form of a single-key operation, which is sent as a unary call or in a pipeline.
 pub trait Request: Clone + Send + Sync + 'static {
     /// The result that the caller receives.
-    type Answer: Answer;
+    type Output: KeyResult;
 
     /// Whether the operation reads or writes.
     const KIND: Kind;
@@ -39,17 +39,17 @@ pub trait Request: Clone + Send + Sync + 'static {
     fn send(
         stub: Stub,
         request: tonic::Request<Self>,
-    ) -> impl Future<Output = Result<Self::Answer, Status>> + Send;
+    ) -> impl Future<Output = Result<Self::Output, Status>> + Send;
 
     /// Converts the request to a pipeline operation.
     fn into_operation(self) -> operation::Op;
 
     /// Converts a pipeline result. Returns `None` if the result belongs to a different kind of operation.
-    fn answer(result: operation_result::Result) -> Option<Self::Answer>;
+    fn from_pipeline(result: operation_result::Result) -> Option<Self::Output>;
 }
 
 /// The result of a single-key operation.
-pub trait Answer: Send + 'static {
+pub trait KeyResult: Send + 'static {
     /// Returns the context that covers the versions that were read or written.
     fn seen(&self) -> &Context;
 
@@ -154,7 +154,7 @@ fn key_of(key: Option<&proto::Key>) -> &proto::Key {
 }
 
 impl Request for proto::GetRequest {
-    type Answer = GetResult;
+    type Output = GetResult;
     const KIND: Kind = Kind::Read;
 
     fn key(&self) -> &proto::Key {
@@ -173,7 +173,7 @@ impl Request for proto::GetRequest {
 
     async fn send(mut stub: Stub, request: tonic::Request<Self>) -> Result<GetResult, Status> {
         let response = stub.get(request).await?.into_inner();
-        match answer::type_mismatch(&response) {
+        match results::type_mismatch(&response) {
             Some(status) => Err(status),
             None => Ok(response.into()),
         }
@@ -183,7 +183,7 @@ impl Request for proto::GetRequest {
         operation::Op::Get(self)
     }
 
-    fn answer(result: operation_result::Result) -> Option<GetResult> {
+    fn from_pipeline(result: operation_result::Result) -> Option<GetResult> {
         match result {
             operation_result::Result::Get(response) => Some(response.into()),
             _ => None,
@@ -192,7 +192,7 @@ impl Request for proto::GetRequest {
 }
 
 impl Request for proto::PutRequest {
-    type Answer = PutResult;
+    type Output = PutResult;
     const KIND: Kind = Kind::Write;
 
     fn key(&self) -> &proto::Key {
@@ -221,7 +221,7 @@ impl Request for proto::PutRequest {
         operation::Op::Put(self)
     }
 
-    fn answer(result: operation_result::Result) -> Option<PutResult> {
+    fn from_pipeline(result: operation_result::Result) -> Option<PutResult> {
         match result {
             operation_result::Result::Put(response) => Some(response.into()),
             _ => None,
@@ -230,7 +230,7 @@ impl Request for proto::PutRequest {
 }
 
 impl Request for proto::DeleteRequest {
-    type Answer = PutResult;
+    type Output = PutResult;
     const KIND: Kind = Kind::Write;
 
     fn key(&self) -> &proto::Key {
@@ -259,7 +259,7 @@ impl Request for proto::DeleteRequest {
         operation::Op::Delete(self)
     }
 
-    fn answer(result: operation_result::Result) -> Option<PutResult> {
+    fn from_pipeline(result: operation_result::Result) -> Option<PutResult> {
         match result {
             operation_result::Result::Delete(response) => Some(response.into()),
             _ => None,
@@ -268,7 +268,7 @@ impl Request for proto::DeleteRequest {
 }
 
 impl Request for proto::TouchRequest {
-    type Answer = TouchResult;
+    type Output = TouchResult;
     const KIND: Kind = Kind::Write;
 
     fn key(&self) -> &proto::Key {
@@ -295,7 +295,7 @@ impl Request for proto::TouchRequest {
         operation::Op::Touch(self)
     }
 
-    fn answer(result: operation_result::Result) -> Option<TouchResult> {
+    fn from_pipeline(result: operation_result::Result) -> Option<TouchResult> {
         match result {
             operation_result::Result::Touch(response) => Some(response.into()),
             _ => None,
@@ -303,7 +303,7 @@ impl Request for proto::TouchRequest {
     }
 }
 
-impl Answer for GetResult {
+impl KeyResult for GetResult {
     fn seen(&self) -> &Context {
         self.context()
     }
@@ -313,7 +313,7 @@ impl Answer for GetResult {
     }
 }
 
-impl Answer for PutResult {
+impl KeyResult for PutResult {
     fn seen(&self) -> &Context {
         &self.context
     }
@@ -323,7 +323,7 @@ impl Answer for PutResult {
     }
 }
 
-impl Answer for TouchResult {
+impl KeyResult for TouchResult {
     fn seen(&self) -> &Context {
         &self.context
     }

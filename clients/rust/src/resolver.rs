@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_union_keeps_what_any_version_holds() {
+    fn union_keeps_the_elements_of_all_versions() {
         let letters = union(
             |value: &Value| value.data.iter().copied().collect(),
             |letters: BTreeSet<u8>| Value::new(Vec::from_iter(letters)),

@@ -142,16 +142,16 @@ async fn follow<R: Resumable>(
     reader: Arc<Reader>,
 ) {
     let inner = &client.inner;
-    let patience = || {
+    let fresh_attempts = || {
         let attempts = u32::MAX;
         let budget = inner.budget();
         Attempts::new(Kind::Read, Budget { attempts, ..budget })
     };
-    let mut attempts = patience();
+    let mut attempts = fresh_attempts();
     loop {
         let connected = attempts.connection(&inner.endpoints, None).await;
         if reader.missed(attempts.deadline()) {
-            attempts = patience();
+            attempts = fresh_attempts();
             if connected.is_err() {
                 continue;
             }
@@ -159,11 +159,11 @@ async fn follow<R: Resumable>(
         let failure = match connected {
             Ok(connection) => {
                 let mut has_moved = false;
-                match hand_on(&mut request, &connection, &messages, &mut has_moved).await {
+                match forward(&mut request, &connection, &messages, &mut has_moved).await {
                     Ok(()) => return,
                     Err(failure) => {
                         if has_moved || reader.missed(attempts.deadline()) {
-                            attempts = patience();
+                            attempts = fresh_attempts();
                         }
                         if has_moved {
                             failure.after_delivery()
@@ -184,7 +184,7 @@ async fn follow<R: Resumable>(
     }
 }
 
-async fn hand_on<R: Resumable>(
+async fn forward<R: Resumable>(
     request: &mut R,
     connection: &Connection,
     messages: &mpsc::Sender<Result<R::Message, Error>>,

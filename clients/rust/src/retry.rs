@@ -48,11 +48,11 @@ impl Attempts {
     pub(crate) async fn connection(
         &mut self,
         endpoints: &Endpoints,
-        home: Option<Arc<Endpoint>>,
+        replica: Option<Arc<Endpoint>>,
     ) -> Result<Connection, Error> {
         self.made += 1;
         if self.failed_at.is_none()
-            && let Some(connection) = home.as_ref().and_then(Endpoint::connection)
+            && let Some(connection) = replica.as_ref().and_then(Endpoint::connection)
         {
             return Ok(connection);
         }
@@ -91,8 +91,8 @@ impl Attempts {
         if !failure.is_transient() || !self.are_left() {
             return false;
         }
-        let asked = failure.retry_after().unwrap_or_default();
-        let delay = self.backoff.next_delay().max(asked);
+        let requested = failure.retry_after().unwrap_or_default();
+        let delay = self.backoff.next_delay().max(requested);
         if delay >= self.remaining() {
             return false;
         }
@@ -118,7 +118,7 @@ pub(crate) async fn run<T, F>(
     kind: Kind,
     budget: Budget,
     endpoints: &Endpoints,
-    home: Option<Arc<Endpoint>>,
+    replica: Option<Arc<Endpoint>>,
     mut attempt: impl FnMut(Connection, Duration, bool) -> F + Send,
 ) -> Result<T, Error>
 where
@@ -126,17 +126,17 @@ where
 {
     let mut attempts = Attempts::new(kind, budget);
     loop {
-        let result = match attempts.connection(endpoints, home.clone()).await {
+        let result = match attempts.connection(endpoints, replica.clone()).await {
             Ok(connection) => {
-                let under_way = attempt(connection.clone(), attempts.remaining(), attempts.unknown);
-                timeout_at(budget.deadline, under_way)
+                let in_flight = attempt(connection.clone(), attempts.remaining(), attempts.unknown);
+                timeout_at(budget.deadline, in_flight)
                     .await
                     .unwrap_or_else(|_| Err(Error::timed_out(kind, connection.address())))
             }
             Err(error) => Err(error),
         };
         match result {
-            Ok(answer) => return Ok(answer),
+            Ok(output) => return Ok(output),
             Err(error) => attempts.again_after(error).await?,
         }
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::error::Error;
 use crate::operation::{Delete, Expiry, Get, Put, Touch};
-use crate::request::{self, Answer as _, Call, Request};
+use crate::request::{self, Call, KeyResult as _, Request};
 use crate::{Change, Client, Context, Update, Value, proto};
 
 /// The maximum number of keys that a session remembers.
@@ -114,15 +114,15 @@ impl Session {
 }
 
 impl Call for Session {
-    async fn call<R: Request>(self, mut request: R) -> Result<R::Answer, Error> {
+    async fn call<R: Request>(self, mut request: R) -> Result<R::Output, Error> {
         let seen = self.seen(request.key());
         let mut seen = seen.lock().await;
         if let Some(context) = &*seen {
             request.continue_from(context);
         }
-        let answer = self.client.call(request).await?;
-        *seen = Some(answer.seen().clone());
-        Ok(answer)
+        let output = self.client.call(request).await?;
+        *seen = Some(output.seen().clone());
+        Ok(output)
     }
 }
 
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_recently_used_key_is_forgotten_unless_it_is_in_use() {
+    fn evicts_the_least_recently_used_idle_key() {
         let mut memory = Memory::new(2);
         let remember = |memory: &mut Memory, key: &'static str| {
             let seen = memory.seen(&request::key("default", key));

@@ -71,7 +71,7 @@ pub(crate) fn is_broken_connection(status: &Status) -> bool {
 }
 
 /// Returns true if the connection could not be established, so nothing was sent.
-pub(crate) fn is_refused_connection(status: &Status) -> bool {
+pub(crate) fn is_connect_error(status: &Status) -> bool {
     causes(status).any(<dyn Error>::is::<tonic::ConnectError>)
 }
 

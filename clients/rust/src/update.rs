@@ -149,7 +149,7 @@ where
     C: Into<Change>,
 {
     async fn run(mut self, client: &Client, seen: Option<Context>) -> Result<Updated, Error> {
-        let keeper = Keeper {
+        let updater = Updater {
             resolver: self
                 .resolver
                 .take()
@@ -167,27 +167,27 @@ where
             key: self.key,
             client,
         };
-        keeper.read.check_complete()?;
-        let mut races = Races::until(keeper.budget.deadline);
+        updater.read.check_complete()?;
+        let mut races = Races::until(updater.budget.deadline);
         loop {
             races.begin_round();
-            let found = keeper.read(seen.as_ref()).await?;
+            let found = updater.read(seen.as_ref()).await?;
             let versions = match &found {
                 GetResult::Conflict(conflict) => conflict.versions.clone(),
                 _ => Vec::new(),
             };
-            let current = keeper.resolve(found, false)?;
+            let current = updater.resolve(found, false)?;
             let value = match (self.change)(current.value.as_ref()).into() {
                 Change::Keep => return Ok(current),
                 Change::Put(value) => Some(value),
                 Change::Delete => None,
             };
-            let options = keeper.write.clone();
-            match keeper
+            let options = updater.write.clone();
+            match updater
                 .write(value.clone(), &current.context, None, options)
                 .await
             {
-                Ok(written) => return keeper.settle(value, written, races).await,
+                Ok(written) => return updater.resolve_siblings(value, written, races).await,
                 Err(error) if is_lost_race(&error) => {
                     if races.lost + 1 >= client.inner.update_attempts || !races.pause().await {
                         return Err(error.after_lost_races(UnresolvedConflict {
@@ -216,7 +216,7 @@ fn is_lost_race(error: &Error) -> bool {
 }
 
 /// Runs the steps of an update on one key.
-struct Keeper<'a> {
+struct Updater<'a> {
     client: &'a Client,
     key: proto::Key,
     resolver: Option<Arc<dyn Resolver>>,
@@ -226,7 +226,7 @@ struct Keeper<'a> {
     budget: Budget,
 }
 
-impl Keeper<'_> {
+impl Updater<'_> {
     fn read(
         &self,
         seen: Option<&Context>,
@@ -306,67 +306,67 @@ impl Keeper<'_> {
 
     /// Resolves the siblings of the update's write, unless another writer has seen that write and will merge them
     /// instead. Some update therefore always finishes, and the last one leaves a single version.
-    async fn settle(
+    async fn resolve_siblings(
         &self,
         value: Option<Value>,
         written: PutResult,
         mut races: Races,
     ) -> Result<Updated, Error> {
         let mut ours = written.dot;
-        let mut settled = Updated {
+        let mut updated = Updated {
             value,
             context: written.context,
             versions_held: written.versions_held,
         };
         if self.resolver.is_none() {
-            return Ok(settled);
+            return Ok(updated);
         }
         for _ in 0..self.client.inner.update_attempts {
             // The pause lets one of the concurrent updates resolve the siblings for all of them.
-            if settled.versions_held <= 1 || !races.pause().await {
-                return Ok(settled);
+            if updated.versions_held <= 1 || !races.pause().await {
+                return Ok(updated);
             }
             races.begin_round();
             let mut conflict = UnresolvedConflict {
                 versions: Vec::new(),
-                context: settled.context.clone(),
+                context: updated.context.clone(),
                 applied: true,
             };
-            let found = match self.read(Some(&settled.context)).await {
+            let found = match self.read(Some(&updated.context)).await {
                 Ok(found) => found,
-                Err(error) if error.code() == Code::DeadlineExceeded => return Ok(settled),
+                Err(error) if error.code() == Code::DeadlineExceeded => return Ok(updated),
                 Err(error) => return Err(error.after_applied(conflict)),
             };
             if let GetResult::Conflict(found) = &found {
                 conflict.versions.clone_from(&found.versions);
                 conflict.context = found.context.clone();
             }
-            settled = self.resolve(found, true)?;
+            updated = self.resolve(found, true)?;
             let seen = |version: &Version| version.stamp.clock.covers(ours);
-            if settled.versions_held <= 1 || conflict.versions.iter().any(seen) {
-                return Ok(settled);
+            if updated.versions_held <= 1 || conflict.versions.iter().any(seen) {
+                return Ok(updated);
             }
             // The merged value keeps the latest expiration. It needs a new request ID, because the first write used the
             // caller's.
             let expiry = Some(put_request::Expiry::KeepExpiry(true));
             let options = self.write.clone().without_request_id();
-            let value = settled.value.clone();
-            match self.write(value, &settled.context, expiry, options).await {
+            let value = updated.value.clone();
+            match self.write(value, &updated.context, expiry, options).await {
                 Ok(written) => {
                     ours = written.dot;
-                    settled.context = written.context;
-                    settled.versions_held = written.versions_held;
+                    updated.context = written.context;
+                    updated.versions_held = written.versions_held;
                 }
                 // Another writer won the race, so read again.
                 Err(error) if is_lost_race(&error) => {}
-                Err(error) if error.code() == Code::DeadlineExceeded => return Ok(settled),
+                Err(error) if error.code() == Code::DeadlineExceeded => return Ok(updated),
                 Err(error) => return Err(error.after_applied(conflict)),
             }
         }
-        if settled.versions_held <= 1 {
-            return Ok(settled);
+        if updated.versions_held <= 1 {
+            return Ok(updated);
         }
-        let found = self.read(Some(&settled.context)).await;
+        let found = self.read(Some(&updated.context)).await;
         let versions = match found {
             Ok(GetResult::Conflict(conflict)) => conflict.versions,
             Ok(found) => return self.resolve(found, true),
@@ -376,7 +376,7 @@ impl Keeper<'_> {
             "the update was applied, but concurrent writes kept creating siblings",
             UnresolvedConflict {
                 versions,
-                context: settled.context,
+                context: updated.context,
                 applied: true,
             },
         ))

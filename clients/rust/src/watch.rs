@@ -141,11 +141,11 @@ impl fmt::Debug for Watch {
 }
 
 fn split(message: &mut WatchResponse) -> Vec<WatchEvent> {
-    let told = std::mem::take(&mut message.changes).into_iter();
+    let changes = std::mem::take(&mut message.changes).into_iter();
     let gap = message.gap.then_some(WatchEvent::Gap);
     let synced = message.synced.then_some(WatchEvent::Synced);
     gap.into_iter()
-        .chain(told.map(|change| {
+        .chain(changes.map(|change| {
             WatchEvent::Changed(Entry {
                 replayed: change.replayed,
                 ..Entry::of(change.key, change.state)

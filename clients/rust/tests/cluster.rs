@@ -97,9 +97,9 @@ fn key(name: &str) -> String {
 async fn against_a_real_cluster() {
     let cluster = Cluster::start().await;
     siblings_are_resolved(&cluster).await;
-    refused_writes_say_so(&cluster).await;
-    a_repeated_write_counts_once(&cluster).await;
-    direct_routing_finds_a_home(&cluster).await;
+    rejected_writes_are_not_applied(&cluster).await;
+    a_retried_write_is_applied_once(&cluster).await;
+    direct_routing_reaches_a_replica(&cluster).await;
     examples_run(&cluster);
 }
 
@@ -139,7 +139,7 @@ async fn siblings_are_resolved(cluster: &Cluster) {
     assert_eq!(updated.versions_held, 1);
 }
 
-async fn refused_writes_say_so(cluster: &Cluster) {
+async fn rejected_writes_are_not_applied(cluster: &Cluster) {
     let client = cluster.client().await;
     let error = client.put("nowhere", key("x"), "").await.unwrap_err();
     assert_eq!(error.outcome(), Some(Outcome::NotApplied));
@@ -149,7 +149,7 @@ async fn refused_writes_say_so(cluster: &Cluster) {
     assert_eq!(error.detail().unwrap().field, "key.key");
 }
 
-async fn a_repeated_write_counts_once(cluster: &Cluster) {
+async fn a_retried_write_is_applied_once(cluster: &Cluster) {
     let client = cluster.client().await;
     let id = RequestId::random();
     let put = client.put("default", key("once"), "value").request_id(id);
@@ -164,7 +164,7 @@ async fn a_repeated_write_counts_once(cluster: &Cluster) {
     assert_eq!(dot, first.dot);
 }
 
-async fn direct_routing_finds_a_home(cluster: &Cluster) {
+async fn direct_routing_reaches_a_replica(cluster: &Cluster) {
     // The client starts with one node and discovers the others.
     let client = Client::builder(&cluster.endpoints[..1])
         .direct_routing(true)
@@ -172,19 +172,19 @@ async fn direct_routing_finds_a_home(cluster: &Cluster) {
         .await
         .unwrap();
     let placement = client.placement("default").await.unwrap();
-    let first_home = |key: &str| {
+    let first_replica = |key: &str| {
         let token = kindred_client::Placement::token("default", key.as_bytes());
         placement.homes(token).next().unwrap().to_owned()
     };
     let key = (0..1_000)
         .map(|n| key(&n.to_string()))
-        .find(|key| first_home(key) != "n1")
+        .find(|key| first_replica(key) != "n1")
         .unwrap();
     let routed = async {
         loop {
             // The client uses any node until it has the table and a connection to the replica.
             let found = client.get("default", &key).await.unwrap();
-            if found.report().coordinator == first_home(&key) {
+            if found.report().coordinator == first_replica(&key) {
                 return;
             }
             tokio::task::yield_now().await;
@@ -208,7 +208,7 @@ fn examples_run(cluster: &Cluster) {
         .nth(2)
         .unwrap()
         .join("examples");
-    for (example, says) in [
+    for (example, expected) in [
         ("quickstart", "found b\"hello\""),
         (
             "cart",
@@ -228,6 +228,6 @@ fn examples_run(cluster: &Cluster) {
         let output = String::from_utf8_lossy(&run.stdout);
         let errors = String::from_utf8_lossy(&run.stderr);
         assert!(run.status.success(), "{example}: {output}{errors}");
-        assert!(output.contains(says), "{example}: {output}");
+        assert!(output.contains(expected), "{example}: {output}");
     }
 }

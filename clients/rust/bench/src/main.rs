@@ -128,8 +128,8 @@ impl Stub {
     }
 
     fn on(&self, n: u64) -> KeyValueServiceClient<Transport> {
-        let turn = usize::try_from(n).unwrap_or_default() % self.0.len();
-        KeyValueServiceClient::new(self.0[turn].clone())
+        let index = usize::try_from(n).unwrap_or_default() % self.0.len();
+        KeyValueServiceClient::new(self.0[index].clone())
     }
 }
 

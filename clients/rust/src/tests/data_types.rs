@@ -9,21 +9,21 @@ use tokio::task::yield_now;
 use tonic::Code;
 
 use super::node::{Node, Reply, detail, failure, failure_with};
-use super::{Answer, client_of, found, request_id};
+use super::{OpResult, client_of, found, request_id};
 use crate::proto::change::Change;
 use crate::proto::operation::Op;
 use crate::proto::{self, ErrorReason, MergedValue, WriteOutcome};
 use crate::{ConsistencyLevel, Error, Outcome, Value, WriteOptions};
 
 fn updated(value: MergedValue) -> Reply {
-    Reply::Answer(Answer::Update(proto::UpdateResponse {
+    Reply::Success(OpResult::Update(proto::UpdateResponse {
         value: Some(value),
         ..proto::UpdateResponse::default()
     }))
 }
 
 fn merged(value: MergedValue) -> Reply {
-    Reply::Answer(Answer::Get(proto::GetResponse {
+    Reply::Success(OpResult::Get(proto::GetResponse {
         versions: vec![proto::Version {
             body: Some(proto::version::Body::Merged(value)),
             ..proto::Version::default()
@@ -106,7 +106,7 @@ fn amounts(node: &Node) -> Vec<(i64, bool)> {
 }
 
 #[tokio::test]
-async fn a_counter_sends_together_what_comes_meanwhile() {
+async fn counter_combines_additions_made_during_a_call() {
     let node = Node::start(tally(&[draining])).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let visits = client.counter("default", "visits");
@@ -140,7 +140,7 @@ async fn a_counter_sends_together_what_comes_meanwhile() {
 }
 
 #[tokio::test]
-async fn what_does_not_fit_into_one_change_goes_into_the_next() {
+async fn counter_splits_additions_that_would_overflow() {
     let node = Node::start(tally(&[])).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let visits = client.counter("default", "visits");
@@ -151,7 +151,7 @@ async fn what_does_not_fit_into_one_change_goes_into_the_next() {
 }
 
 #[tokio::test]
-async fn a_counter_goes_on_after_a_failure() {
+async fn counter_continues_after_a_failure() {
     let node = Node::start(tally(&[too_large])).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let visits = client.counter("default", "visits");
@@ -160,7 +160,7 @@ async fn a_counter_goes_on_after_a_failure() {
     assert_eq!(visits.add(2).await.unwrap(), 2);
 }
 
-fn refused(reason: ErrorReason, outcome: WriteOutcome) -> Reply {
+fn rejected(reason: ErrorReason, outcome: WriteOutcome) -> Reply {
     let detail = proto::ErrorDetail {
         safe_to_retry: false,
         ..detail(reason, outcome)
@@ -169,16 +169,16 @@ fn refused(reason: ErrorReason, outcome: WriteOutcome) -> Reply {
 }
 
 #[tokio::test]
-async fn an_exact_counter_tells_when_what_has_failed_may_count() {
+async fn exact_counter_reports_when_a_failed_addition_may_count() {
     let next = AtomicUsize::new(0);
     let node = Node::start(move |operation| {
         let Change::RunningTotal(total) = change(operation) else {
             panic!("expected a running total, got {operation:?}");
         };
         match next.fetch_add(1, Ordering::Relaxed) {
-            1 => refused(ErrorReason::Contention, WriteOutcome::Unknown),
-            2 | 5 => refused(ErrorReason::WriterExpired, WriteOutcome::NotApplied),
-            _ => Reply::Answer(Answer::Update(proto::UpdateResponse {
+            1 => rejected(ErrorReason::Contention, WriteOutcome::Unknown),
+            2 | 5 => rejected(ErrorReason::WriterExpired, WriteOutcome::NotApplied),
+            _ => Reply::Success(OpResult::Update(proto::UpdateResponse {
                 writer_id: Some(Bytes::from_static(b"w")),
                 value: Some(MergedValue {
                     count: Some(total.total),
@@ -206,9 +206,9 @@ fn adding(failing: usize) -> impl Fn(&Op) -> Reply + Send + Sync {
     let next = AtomicUsize::new(0);
     move |operation| {
         if next.fetch_add(1, Ordering::Relaxed) == failing {
-            return refused(ErrorReason::Contention, WriteOutcome::Unknown);
+            return rejected(ErrorReason::Contention, WriteOutcome::Unknown);
         }
-        Reply::Answer(Answer::Update(proto::UpdateResponse {
+        Reply::Success(OpResult::Update(proto::UpdateResponse {
             writer_id: Some(Bytes::from_static(b"w")),
             value: Some(MergedValue {
                 count: Some(total(operation)),
@@ -231,7 +231,7 @@ fn totals(node: &Node) -> Vec<i64> {
 }
 
 #[tokio::test]
-async fn an_exact_counter_takes_back_what_was_dropped() {
+async fn exact_counter_undoes_a_dropped_addition() {
     let node = Node::start(adding(usize::MAX)).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let visits = client.counter("b", "visits").exact();
@@ -250,7 +250,7 @@ async fn an_exact_counter_takes_back_what_was_dropped() {
 }
 
 #[tokio::test]
-async fn an_exact_counter_that_is_full_leaves_out_what_has_failed_before_it_begins_anew() {
+async fn exact_counter_removes_failed_additions_before_starting_a_new_row() {
     let node = Node::start(adding(2)).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let visits = client.counter("b", "visits").exact();
@@ -328,7 +328,7 @@ async fn a_set_can_be_a_field() {
 }
 
 #[tokio::test]
-async fn what_is_absent_is_empty() -> Result<(), Error> {
+async fn absent_values_read_as_empty() -> Result<(), Error> {
     let node = Node::start(tally(&[])).await;
     let client = client_of(&[&node]).connect().await?;
     let path = ["tags", "other"];
@@ -337,7 +337,8 @@ async fn what_is_absent_is_empty() -> Result<(), Error> {
     assert!(!client.flag("b", "k").path(path).is_enabled().await?);
     assert_eq!(client.register("b", "k").path(path).value().await?, None);
     assert_eq!(client.minimum("b", "k").path(path).value().await?, None);
-    let nothing = Node::start(|_| Reply::Answer(Answer::Get(proto::GetResponse::default()))).await;
+    let nothing =
+        Node::start(|_| Reply::Success(OpResult::Get(proto::GetResponse::default()))).await;
     let client = client_of(&[&nothing]).connect().await?;
     assert_eq!(client.counter("b", "k").value().await?, 0);
     Ok(())
@@ -371,7 +372,7 @@ async fn flags_registers_and_extrema_send_their_changes() -> Result<(), Error> {
 }
 
 #[tokio::test]
-async fn a_value_that_is_too_large_for_the_answer_is_read() {
+async fn reads_a_value_that_is_too_large_for_the_response() {
     let node = Node::start(|operation| match operation {
         Op::Get(get) => {
             assert_eq!(get.options.as_ref().unwrap().min_context, "updated");
@@ -380,7 +381,7 @@ async fn a_value_that_is_too_large_for_the_answer_is_read() {
                 ..MergedValue::default()
             })
         }
-        _ => Reply::Answer(Answer::Update(proto::UpdateResponse {
+        _ => Reply::Success(OpResult::Update(proto::UpdateResponse {
             context: Bytes::from_static(b"updated"),
             ..proto::UpdateResponse::default()
         })),
@@ -391,7 +392,7 @@ async fn a_value_that_is_too_large_for_the_answer_is_read() {
 }
 
 #[tokio::test]
-async fn each_kind_of_value_says_how_to_read_it() {
+async fn type_mismatch_explains_how_to_read_the_value() {
     let node = Node::start(|_| merged(MergedValue::default())).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let errors = [
@@ -406,7 +407,7 @@ async fn each_kind_of_value_says_how_to_read_it() {
         assert_eq!(error.reason(), ErrorReason::TypeMismatch);
         assert!(error.message().contains("holds a CRDT"), "{error}");
     }
-    let node = Node::start(|_| Reply::Answer(found("milk"))).await;
+    let node = Node::start(|_| Reply::Success(found("milk"))).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let error = client.counter("b", "visits").value().await.unwrap_err();
     assert_eq!(error.reason(), ErrorReason::TypeMismatch);

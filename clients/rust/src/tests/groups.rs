@@ -4,7 +4,7 @@ use crate::request::{key, key_range, own_name};
 use crate::{Placement, proto};
 
 #[test]
-fn what_stands_behind_the_first_slash_of_a_bucket_is_a_group() {
+fn text_after_the_first_slash_is_the_group() {
     let grouped = |bucket: &str, group: &'static str| proto::Key {
         bucket: bucket.to_owned(),
         key: Bytes::new(),
@@ -30,7 +30,7 @@ fn what_stands_behind_the_first_slash_of_a_bucket_is_a_group() {
 }
 
 #[test]
-fn all_keys_of_a_group_have_its_token() {
+fn keys_in_a_group_share_a_token() {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../test/golden/key-tokens.json"

@@ -6,12 +6,12 @@ use tonic::Code;
 use super::client_of;
 use super::node::{Node, Reply, failure};
 use crate::proto::operation::Op;
-use crate::proto::operation_result::Result as Answer;
+use crate::proto::operation_result::Result as OpResult;
 use crate::proto::{self, ErrorReason, WriteOutcome, condition::Test};
 use crate::{Compared, Condition, ConsistencyLevel, Outcome, WriteOptions};
 
-fn answered(applied: bool, revision: u64) -> Reply {
-    Reply::Answer(Answer::Put(proto::PutResponse {
+fn put_reply(applied: bool, revision: u64) -> Reply {
+    Reply::Success(OpResult::Put(proto::PutResponse {
         applied: Some(applied),
         revision: Some(revision),
         context: Bytes::from_static(if applied { b"ours" } else { b"theirs" }),
@@ -20,7 +20,7 @@ fn answered(applied: bool, revision: u64) -> Reply {
 }
 
 fn touched() -> Reply {
-    Reply::Answer(Answer::Touch(proto::TouchResponse {
+    Reply::Success(OpResult::Touch(proto::TouchResponse {
         applied: true,
         ..proto::TouchResponse::default()
     }))
@@ -36,8 +36,8 @@ fn puts(node: &Node) -> Vec<proto::PutRequest> {
 }
 
 #[tokio::test]
-async fn a_condition_is_sent_as_the_bucket_wants_it() {
-    let node = Node::start(|_| answered(true, 7)).await;
+async fn conditional_write_uses_the_linearizable_level() {
+    let node = Node::start(|_| put_reply(true, 7)).await;
     let client = client_of(&[&node])
         .write_options(WriteOptions::new().consistency(ConsistencyLevel::One))
         .connect()
@@ -55,14 +55,14 @@ async fn a_condition_is_sent_as_the_bucket_wants_it() {
 }
 
 #[tokio::test]
-async fn a_no_after_a_lost_answer_is_final_for_revisions_alone() {
+async fn false_condition_after_a_lost_response_is_definite_only_for_revisions() {
     for (condition, outcome) in [
         (Condition::Absent, Outcome::Unknown),
         (Condition::Revision(6), Outcome::NotApplied),
     ] {
         // The second attempt is marked as a retry.
         let node = Node::start(|operation| match operation {
-            Op::Put(put) if put.options.as_ref().unwrap().retry() => answered(false, 9),
+            Op::Put(put) if put.options.as_ref().unwrap().retry() => put_reply(false, 9),
             _ => Reply::Fail(failure(
                 Code::Aborted,
                 ErrorReason::Contention,
@@ -83,8 +83,8 @@ async fn a_no_after_a_lost_answer_is_final_for_revisions_alone() {
 #[tokio::test]
 async fn a_lock_is_released_with_its_context() {
     let node = Node::start(|operation| match operation {
-        Op::Delete(_) => Reply::Answer(Answer::Delete(proto::DeleteResponse::default())),
-        _ => answered(true, 7),
+        Op::Delete(_) => Reply::Success(OpResult::Delete(proto::DeleteResponse::default())),
+        _ => put_reply(true, 7),
     })
     .await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -102,8 +102,8 @@ async fn a_lock_is_released_with_its_context() {
 }
 
 #[tokio::test]
-async fn a_lock_is_waited_for_no_longer_than_asked() {
-    let node = Node::start(|_| answered(false, 1)).await;
+async fn lock_wait_times_out() {
+    let node = Node::start(|_| put_reply(false, 1)).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let wait = Duration::from_millis(100);
     let begun = Instant::now();
@@ -115,10 +115,10 @@ async fn a_lock_is_waited_for_no_longer_than_asked() {
 }
 
 #[tokio::test]
-async fn a_lock_is_lost_when_a_touch_is_refused() {
+async fn lock_is_lost_when_a_renewal_is_rejected() {
     let touches = std::sync::atomic::AtomicUsize::new(0);
     let node = Node::start(move |operation| match operation {
-        Op::Put(_) => answered(true, 7),
+        Op::Put(_) => put_reply(true, 7),
         _ if touches.fetch_add(1, std::sync::atomic::Ordering::Relaxed) < 2 => touched(),
         _ => Reply::Fail(failure(
             Code::FailedPrecondition,
@@ -136,9 +136,9 @@ async fn a_lock_is_lost_when_a_touch_is_refused() {
 }
 
 #[tokio::test]
-async fn a_lock_is_lost_in_time_when_nobody_answers() {
+async fn lock_is_lost_after_its_ttl_when_renewals_hang() {
     let node = Node::start(|operation| match operation {
-        Op::Put(_) => answered(true, 7),
+        Op::Put(_) => put_reply(true, 7),
         _ => Reply::Hang,
     })
     .await;

@@ -7,13 +7,13 @@ mod node;
 mod operations;
 mod retries;
 mod scan_and_watch;
+mod scripted_streams;
 mod streams;
-mod streams_told;
 
 use bytes::Bytes;
 
 use crate::proto::operation::Op;
-use crate::proto::operation_result::Result as Answer;
+use crate::proto::operation_result::Result as OpResult;
 use crate::proto::{self, get_response};
 use crate::{Client, ClientBuilder};
 use node::Node;
@@ -22,8 +22,8 @@ fn client_of(nodes: &[&Node]) -> ClientBuilder {
     Client::builder(nodes.iter().map(|node| node.address.clone()))
 }
 
-fn found(data: &'static str) -> Answer {
-    Answer::Get(proto::GetResponse {
+fn found(data: &'static str) -> OpResult {
+    OpResult::Get(proto::GetResponse {
         state: get_response::State::Found.into(),
         versions: vec![version(data, 1)],
         context: Bytes::from_static(b"found"),
@@ -31,11 +31,11 @@ fn found(data: &'static str) -> Answer {
     })
 }
 
-fn conflict(data: &[&'static str]) -> Answer {
+fn conflict(data: &[&'static str]) -> OpResult {
     let versions = (1..)
         .zip(data)
         .map(|(replica, data)| version(data, replica));
-    Answer::Get(proto::GetResponse {
+    OpResult::Get(proto::GetResponse {
         state: get_response::State::Conflict.into(),
         versions: versions.collect(),
         context: Bytes::from_static(b"conflict"),
@@ -58,8 +58,8 @@ fn version(data: &'static str, replica: u64) -> proto::Version {
     }
 }
 
-fn stored(versions_held: u32) -> Answer {
-    Answer::Put(proto::PutResponse {
+fn stored(versions_held: u32) -> OpResult {
+    OpResult::Put(proto::PutResponse {
         context: Bytes::from_static(b"stored"),
         versions_held,
         ..proto::PutResponse::default()

@@ -14,18 +14,18 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::proto::key_value_service_server::{KeyValueService, KeyValueServiceServer};
 use crate::proto::operation::Op;
-use crate::proto::operation_result::Result as Answer;
+use crate::proto::operation_result::Result as OpResult;
 use crate::proto::topology_service_server::{TopologyService, TopologyServiceServer};
 use crate::proto::watch_service_server::{WatchService, WatchServiceServer};
 use crate::proto::{self, ErrorDetail, ErrorReason, ItemStatus, WriteOutcome, rpc};
 use crate::status;
 
-use super::streams_told::StreamsTold;
+use super::scripted_streams::ScriptedStreams;
 
 /// The node's reaction to one operation.
 #[allow(clippy::large_enum_variant, reason = "size doesn't matter in tests")]
 pub(super) enum Reply {
-    Answer(Answer),
+    Success(OpResult),
     Fail(Status),
     /// Never respond.
     Hang,
@@ -38,8 +38,8 @@ type Script = dyn Fn(&Op) -> Reply + Send + Sync;
 /// A fake node on its own port. It stops when it is dropped.
 pub(super) struct Node {
     pub(super) address: String,
-    pub(super) scans: StreamsTold<proto::ScanRequest, proto::ScanResponse>,
-    pub(super) watches: StreamsTold<proto::WatchRequest, proto::WatchResponse>,
+    pub(super) scans: ScriptedStreams<proto::ScanRequest, proto::ScanResponse>,
+    pub(super) watches: ScriptedStreams<proto::WatchRequest, proto::WatchResponse>,
     received: Arc<Mutex<Vec<Op>>>,
     server: AbortHandle,
 }
@@ -56,7 +56,7 @@ impl Node {
         let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let received = Arc::<Mutex<Vec<Op>>>::default();
-        let (scans, watches) = (StreamsTold::default(), StreamsTold::default());
+        let (scans, watches) = (ScriptedStreams::default(), ScriptedStreams::default());
         let service = Service {
             script: Arc::new(script),
             received: Arc::clone(&received),
@@ -89,7 +89,7 @@ impl Drop for Node {
 }
 
 /// Returns an address that rejects connections, because its socket is bound but not listening.
-pub(super) fn refusing_address() -> (TcpSocket, String) {
+pub(super) fn closed_address() -> (TcpSocket, String) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = socket.local_addr().unwrap().to_string();
@@ -115,12 +115,12 @@ pub(super) fn failure_with(code: Code, detail: &ErrorDetail) -> Status {
 }
 
 /// An item's position in its message, and its result.
-type ItemReply = (usize, Result<Answer, ItemStatus>);
+type ItemReply = (usize, Result<OpResult, ItemStatus>);
 
 struct Service {
     script: Arc<Script>,
     received: Arc<Mutex<Vec<Op>>>,
-    scans: StreamsTold<proto::ScanRequest, proto::ScanResponse>,
+    scans: ScriptedStreams<proto::ScanRequest, proto::ScanResponse>,
 }
 
 impl Service {
@@ -130,9 +130,9 @@ impl Service {
         reply
     }
 
-    async fn unary(&self, operation: Op) -> Result<Answer, Status> {
+    async fn unary(&self, operation: Op) -> Result<OpResult, Status> {
         match self.reply(operation) {
-            Reply::Answer(answer) => Ok(answer),
+            Reply::Success(result) => Ok(result),
             Reply::Fail(status) => Err(status),
             Reply::Hang => pending().await,
             Reply::EndStream => unreachable!("a unary call has no stream to end"),
@@ -144,7 +144,7 @@ impl Service {
         let mut replies = Vec::new();
         for (index, operation) in operations.into_iter().enumerate() {
             match self.reply(operation) {
-                Reply::Answer(answer) => replies.push((index, Ok(answer))),
+                Reply::Success(result) => replies.push((index, Ok(result))),
                 Reply::Fail(status) => replies.push((index, Err(item_status(&status)))),
                 Reply::Hang => {}
                 Reply::EndStream => return (replies, true),
@@ -170,7 +170,7 @@ pub(super) type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Se
 macro_rules! unary {
     ($kind:ident, $request:expr, $service:expr) => {
         match $service.unary(Op::$kind($request.into_inner())).await? {
-            Answer::$kind(answer) => Ok(Response::new(answer)),
+            OpResult::$kind(result) => Ok(Response::new(result)),
             other => panic!("wrong response type for the operation: {other:?}"),
         }
     };
@@ -229,7 +229,7 @@ impl KeyValueService for Service {
         let (replies, _) = self.items(operations.collect());
         let responses = replies.into_iter().map(|(index, reply)| {
             let (status, result) = match reply {
-                Ok(Answer::Get(answer)) => (None, Some(answer)),
+                Ok(OpResult::Get(result)) => (None, Some(result)),
                 Ok(other) => panic!("wrong response type for the operation: {other:?}"),
                 Err(status) => (Some(status), None),
             };
@@ -261,8 +261,8 @@ impl KeyValueService for Service {
         let (replies, _) = self.items(operations.collect());
         let responses = replies.into_iter().map(|(index, reply)| {
             let (status, result) = match reply {
-                Ok(Answer::Put(answer)) => (None, Some(Written::Put(answer))),
-                Ok(Answer::Delete(answer)) => (None, Some(Written::Delete(answer))),
+                Ok(OpResult::Put(result)) => (None, Some(Written::Put(result))),
+                Ok(OpResult::Delete(result)) => (None, Some(Written::Delete(result))),
                 Ok(other) => panic!("wrong response type for the operation: {other:?}"),
                 Err(status) => (Some(status), None),
             };
@@ -288,7 +288,7 @@ impl KeyValueService for Service {
             scans: self.scans.clone(),
         };
         let mut requests = request.into_inner();
-        let (responses, answered) = mpsc::channel(1);
+        let (responses, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
             while let Ok(Some(message)) = requests.message().await {
                 let (ids, operations) = message
@@ -299,7 +299,7 @@ impl KeyValueService for Service {
                 let (replies, end) = service.items(operations);
                 let results = replies.into_iter().map(|(index, reply)| {
                     let (status, result) = match reply {
-                        Ok(answer) => (None, Some(answer)),
+                        Ok(result) => (None, Some(result)),
                         Err(status) => (Some(status), None),
                     };
                     proto::OperationResult {
@@ -315,7 +315,7 @@ impl KeyValueService for Service {
                 }
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(answered))))
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
     type ScanStream = Responses<proto::ScanResponse>;
@@ -324,7 +324,7 @@ impl KeyValueService for Service {
         &self,
         request: Request<proto::ScanRequest>,
     ) -> Result<Response<Self::ScanStream>, Status> {
-        Ok(self.scans.tell(request.into_inner()))
+        Ok(self.scans.serve(request.into_inner()))
     }
 
     async fn get_write_outcome(
@@ -335,7 +335,7 @@ impl KeyValueService for Service {
     }
 }
 
-struct Watches(StreamsTold<proto::WatchRequest, proto::WatchResponse>);
+struct Watches(ScriptedStreams<proto::WatchRequest, proto::WatchResponse>);
 
 #[tonic::async_trait]
 impl WatchService for Watches {
@@ -345,7 +345,7 @@ impl WatchService for Watches {
         &self,
         request: Request<proto::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        Ok(self.0.tell(request.into_inner()))
+        Ok(self.0.serve(request.into_inner()))
     }
 }
 

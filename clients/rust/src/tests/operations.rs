@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tonic::Code;
 
 use super::node::{Node, Reply, detail, failure, failure_with};
-use super::{Answer, client_of, conflict, found, request_id, stored};
+use super::{OpResult, client_of, conflict, found, request_id, stored};
 use crate::proto::operation::Op;
 use crate::proto::{ErrorReason, ReadOptions, WriteOutcome, put_request};
 use crate::{Change, GetResult, Outcome, Value, last_writer, proto};
@@ -23,7 +23,7 @@ fn script(replies: Vec<Reply>) -> impl Fn(&Op) -> Reply + Send + Sync {
 }
 
 fn absent() -> Reply {
-    Reply::Answer(Answer::Get(proto::GetResponse {
+    Reply::Success(OpResult::Get(proto::GetResponse {
         context: Bytes::from_static(b"absent"),
         ..proto::GetResponse::default()
     }))
@@ -70,10 +70,10 @@ fn join(versions: &[crate::Version]) -> Option<Value> {
 }
 
 #[tokio::test]
-async fn a_read_answers_with_what_is_there() {
+async fn get_returns_found_conflict_or_absent() {
     let node = Node::start(script(vec![
-        Reply::Answer(found("one")),
-        Reply::Answer(conflict(&["one", "two"])),
+        Reply::Success(found("one")),
+        Reply::Success(conflict(&["one", "two"])),
         absent(),
     ]))
     .await;
@@ -96,8 +96,8 @@ async fn a_read_answers_with_what_is_there() {
 #[tokio::test]
 async fn an_update_writes_with_the_context_that_it_read() {
     let node = Node::start(script(vec![
-        Reply::Answer(found("a")),
-        Reply::Answer(stored(1)),
+        Reply::Success(found("a")),
+        Reply::Success(stored(1)),
     ]))
     .await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -118,12 +118,12 @@ async fn an_update_writes_with_the_context_that_it_read() {
 }
 
 #[tokio::test]
-async fn an_update_resolves_what_it_reads_and_what_raced_it() {
+async fn update_resolves_siblings_before_and_after_its_write() {
     let node = Node::start(script(vec![
-        Reply::Answer(conflict(&["a", "b"])),
-        Reply::Answer(stored(2)),
-        Reply::Answer(conflict(&["a+b!", "c"])),
-        Reply::Answer(stored(1)),
+        Reply::Success(conflict(&["a", "b"])),
+        Reply::Success(stored(2)),
+        Reply::Success(conflict(&["a+b!", "c"])),
+        Reply::Success(stored(1)),
     ]))
     .await;
     let client = client_of(&[&node])
@@ -151,8 +151,8 @@ async fn an_update_resolves_what_it_reads_and_what_raced_it() {
 }
 
 #[tokio::test]
-async fn an_update_without_a_resolver_shows_the_conflict() {
-    let node = Node::start(script(vec![Reply::Answer(conflict(&["a", "b"]))])).await;
+async fn update_without_a_resolver_returns_the_conflict() {
+    let node = Node::start(script(vec![Reply::Success(conflict(&["a", "b"]))])).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let error = client
         .update("default", "key", |current| append(current, "!"))
@@ -167,12 +167,12 @@ async fn an_update_without_a_resolver_shows_the_conflict() {
 }
 
 #[tokio::test]
-async fn an_update_begins_anew_when_its_write_was_refused_for_a_race() {
+async fn update_starts_over_after_losing_a_race() {
     let node = Node::start(script(vec![
-        Reply::Answer(found("a")),
+        Reply::Success(found("a")),
         too_many_siblings(),
-        Reply::Answer(found("b")),
-        Reply::Answer(stored(1)),
+        Reply::Success(found("b")),
+        Reply::Success(stored(1)),
     ]))
     .await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -184,10 +184,10 @@ async fn an_update_begins_anew_when_its_write_was_refused_for_a_race() {
 }
 
 #[tokio::test]
-async fn an_update_that_is_raced_for_ever_says_that_it_is_applied() {
+async fn update_with_endless_conflicts_reports_that_it_was_applied() {
     let node = Node::start(|operation| match operation {
-        Op::Get(_) => Reply::Answer(conflict(&["a", "b"])),
-        _ => Reply::Answer(stored(2)),
+        Op::Get(_) => Reply::Success(conflict(&["a", "b"])),
+        _ => Reply::Success(stored(2)),
     })
     .await;
     let client = client_of(&[&node])
@@ -216,14 +216,14 @@ async fn an_update_is_done_when_another_writer_has_seen_its_version() {
     };
     let node = Node::start(move |operation| match operation {
         Op::Get(_) => {
-            let mut answer = conflict(&["a", "b"]);
-            if let Answer::Get(get) = &mut answer {
+            let mut result = conflict(&["a", "b"]);
+            if let OpResult::Get(get) = &mut result {
                 let entries = vec![dot(5)];
                 get.versions[1].clock = Some(proto::VectorClock { entries });
             }
-            Reply::Answer(answer)
+            Reply::Success(result)
         }
-        _ => Reply::Answer(Answer::Put(proto::PutResponse {
+        _ => Reply::Success(OpResult::Put(proto::PutResponse {
             versions_held: 2,
             dot: Some(dot(4)),
             ..proto::PutResponse::default()
@@ -240,8 +240,8 @@ async fn an_update_is_done_when_another_writer_has_seen_its_version() {
 #[tokio::test]
 async fn an_update_whose_race_outlasts_the_timeout_succeeds() {
     let node = Node::start(|operation| match operation {
-        Op::Get(_) => Reply::Answer(conflict(&["a", "b"])),
-        _ => Reply::Answer(stored(2)),
+        Op::Get(_) => Reply::Success(conflict(&["a", "b"])),
+        _ => Reply::Success(stored(2)),
     })
     .await;
     let client = client_of(&[&node])
@@ -257,9 +257,9 @@ async fn an_update_whose_race_outlasts_the_timeout_succeeds() {
 #[tokio::test]
 async fn an_update_may_keep_or_delete() {
     let node = Node::start(script(vec![
-        Reply::Answer(found("a")),
-        Reply::Answer(found("a")),
-        Reply::Answer(Answer::Delete(proto::DeleteResponse::default())),
+        Reply::Success(found("a")),
+        Reply::Success(found("a")),
+        Reply::Success(OpResult::Delete(proto::DeleteResponse::default())),
     ]))
     .await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -277,10 +277,10 @@ async fn an_update_may_keep_or_delete() {
 }
 
 #[tokio::test]
-async fn a_session_goes_on_from_its_last_answer() {
+async fn session_uses_the_context_of_its_last_response() {
     let node = Node::start(|operation| match operation {
-        Op::Get(_) => Reply::Answer(found("value")),
-        _ => Reply::Answer(stored(1)),
+        Op::Get(_) => Reply::Success(found("value")),
+        _ => Reply::Success(stored(1)),
     })
     .await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -304,8 +304,8 @@ async fn a_session_goes_on_from_its_last_answer() {
 #[tokio::test]
 async fn a_session_remembers_an_applied_update_that_ends_in_a_conflict() {
     let node = Node::start(|operation| match operation {
-        Op::Get(_) => Reply::Answer(conflict(&["a", "b"])),
-        _ => Reply::Answer(stored(2)),
+        Op::Get(_) => Reply::Success(conflict(&["a", "b"])),
+        _ => Reply::Success(stored(2)),
     })
     .await;
     let client = client_of(&[&node])
@@ -326,12 +326,12 @@ async fn a_session_remembers_an_applied_update_that_ends_in_a_conflict() {
 async fn an_update_that_loses_every_race_fails_with_the_conflict() {
     let node = Node::start(|operation| {
         if let Op::Get(_) = operation {
-            Reply::Answer(found("a"))
+            Reply::Success(found("a"))
         } else {
-            let mut refusal = detail(ErrorReason::TooManySiblings, WriteOutcome::NotApplied);
+            let mut rejection = detail(ErrorReason::TooManySiblings, WriteOutcome::NotApplied);
             // This context covers versions that the update has not read, so a put with it would overwrite them.
-            refusal.context = "unread".into();
-            Reply::Fail(failure_with(Code::FailedPrecondition, &refusal))
+            rejection.context = "unread".into();
+            Reply::Fail(failure_with(Code::FailedPrecondition, &rejection))
         }
     })
     .await;
@@ -353,7 +353,7 @@ async fn an_update_that_loses_every_race_fails_with_the_conflict() {
 }
 
 #[tokio::test]
-async fn an_update_does_not_read_less_than_it_needs() {
+async fn update_rejects_options_that_hide_data_or_versions() {
     let node = Node::start(script(Vec::new())).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     for options in [

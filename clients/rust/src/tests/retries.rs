@@ -6,7 +6,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 use tonic::Code;
 
-use super::node::{Node, Reply, detail, failure, failure_with, refusing_address};
+use super::node::{Node, Reply, closed_address, detail, failure, failure_with};
 use super::{client_of, found, request_id, stored};
 use crate::proto::operation::Op;
 use crate::proto::{ErrorReason, WriteOutcome};
@@ -42,7 +42,7 @@ fn key_exists() -> Reply {
 
 #[tokio::test]
 async fn a_transient_failure_is_retried_with_the_same_request_id() {
-    let node = Node::start(in_order([draining, || Reply::Answer(stored(1))])).await;
+    let node = Node::start(in_order([draining, || Reply::Success(stored(1))])).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     client.put("default", "key", "value").await.unwrap();
     let [first, second] = &node.received()[..] else {
@@ -52,8 +52,8 @@ async fn a_transient_failure_is_retried_with_the_same_request_id() {
 }
 
 #[tokio::test]
-async fn another_write_has_another_request_id() {
-    let node = Node::start(|_| Reply::Answer(stored(1))).await;
+async fn each_write_gets_its_own_request_id() {
+    let node = Node::start(|_| Reply::Success(stored(1))).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let put = client.put("default", "key", "value");
     put.clone().await.unwrap();
@@ -63,7 +63,7 @@ async fn another_write_has_another_request_id() {
 }
 
 #[tokio::test]
-async fn a_failure_for_good_is_not_retried() {
+async fn a_permanent_failure_is_not_retried() {
     let node = Node::start(|_| key_exists()).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let error = client.put("default", "key", "value").await.unwrap_err();
@@ -103,7 +103,7 @@ async fn after_an_unknown_attempt_the_write_stays_unknown() {
 #[tokio::test]
 async fn the_next_attempt_goes_to_another_endpoint() {
     let bad = Node::start(|_| draining()).await;
-    let good = Node::start(|_| Reply::Answer(found("value"))).await;
+    let good = Node::start(|_| Reply::Success(found("value"))).await;
     let client = client_of(&[&bad, &good]).connect().await.unwrap();
     for _ in 0..4 {
         let _ = client.get("default", "key").await.unwrap();
@@ -112,13 +112,13 @@ async fn the_next_attempt_goes_to_another_endpoint() {
 }
 
 #[tokio::test]
-async fn the_server_says_how_long_to_wait() {
+async fn honors_the_retry_delay_from_the_server() {
     let overloaded = || {
         let mut detail = detail(ErrorReason::NodeOverloaded, WriteOutcome::NotApplied);
         detail.retry_after = Some(Duration::from_millis(300).try_into().unwrap());
         Reply::Fail(failure_with(Code::ResourceExhausted, &detail))
     };
-    let node = Node::start(in_order([overloaded, || Reply::Answer(stored(1))])).await;
+    let node = Node::start(in_order([overloaded, || Reply::Success(stored(1))])).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let begun = Instant::now();
     client.put("default", "key", "value").await.unwrap();
@@ -126,7 +126,7 @@ async fn the_server_says_how_long_to_wait() {
 }
 
 #[tokio::test]
-async fn time_that_is_over_leaves_a_write_unknown() {
+async fn a_timeout_leaves_a_write_unknown() {
     let node = Node::start(|_| Reply::Hang).await;
     let client = client_of(&[&node])
         .timeout(Duration::from_millis(100))
@@ -145,8 +145,8 @@ async fn time_that_is_over_leaves_a_write_unknown() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_tell_the_placement_leaves_operations_time() {
-    let node = Node::start(|_| Reply::Answer(stored(1))).await;
+async fn a_hung_placement_fetch_does_not_use_up_the_deadline() {
+    let node = Node::start(|_| Reply::Success(stored(1))).await;
     let client = client_of(&[&node])
         .timeout(Duration::from_secs(1))
         .direct_routing(true)
@@ -160,8 +160,8 @@ async fn a_node_that_does_not_tell_the_placement_leaves_operations_time() {
 }
 
 #[tokio::test]
-async fn what_was_never_sent_is_not_applied() {
-    let (_socket, address) = refusing_address();
+async fn an_unsent_write_is_not_applied() {
+    let (_socket, address) = closed_address();
     let client = Client::builder([address.clone()]).connect_lazy().unwrap();
     let error = client.put("default", "key", "value").await.unwrap_err();
     assert_eq!(error.code(), Code::Unavailable);
@@ -194,11 +194,11 @@ async fn a_connection_that_breaks_leaves_a_write_unknown() {
 
 #[tokio::test]
 async fn an_endpoint_that_comes_up_later_is_used() {
-    let (socket, address) = refusing_address();
+    let (socket, address) = closed_address();
     let client = Client::builder([address.clone()]).connect_lazy().unwrap();
     client.get("default", "key").await.unwrap_err();
     drop(socket);
-    let _node = Node::start_at(&address, |_| Reply::Answer(found("value"))).await;
+    let _node = Node::start_at(&address, |_| Reply::Success(found("value"))).await;
     let _ = client.get("default", "key").await.unwrap();
 }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tonic::{Code, Status};
 
 use super::node::{Node, failure};
-use super::{Answer, client_of, found};
+use super::{OpResult, client_of, found};
 use crate::proto::{self, ErrorReason, ScanResponse, WatchResponse, WriteOutcome, get_response};
 use crate::{Client, ConsistencyLevel, Error, GetResult, KeyState, ReadOptions, WatchEvent};
 
@@ -13,12 +13,12 @@ async fn silent() -> Node {
     Node::start(|_| panic!("unexpected single-key operation")).await
 }
 
-fn refused<M>(code: Code, reason: ErrorReason) -> Result<M, Status> {
+fn rejected<M>(code: Code, reason: ErrorReason) -> Result<M, Status> {
     Err(failure(code, reason, WriteOutcome::NotApplied))
 }
 
 fn draining<M>() -> Result<M, Status> {
-    refused(Code::Unavailable, ErrorReason::NodeDraining)
+    rejected(Code::Unavailable, ErrorReason::NodeDraining)
 }
 
 /// Returns a scan response with one key per letter.
@@ -55,11 +55,11 @@ async fn all(mut results: crate::ScanResults<Bytes>) -> (String, crate::ScanResu
 }
 
 #[tokio::test]
-async fn a_scan_goes_on_through_another_node_behind_what_has_come() {
+async fn scan_resumes_on_another_node() {
     let nodes = [silent().await, silent().await];
     for node in &nodes {
         // The node that gets the first call fails after one page.
-        node.scans.answer(|request: &proto::ScanRequest| {
+        node.scans.set_script(|request: &proto::ScanRequest| {
             if request.resume_token.is_empty() {
                 vec![page("ab", "after b", false), draining()]
             } else {
@@ -78,19 +78,22 @@ async fn a_scan_goes_on_through_another_node_behind_what_has_come() {
     assert!(results.is_done());
     assert_eq!(results.resume_token(), "after c");
     assert_eq!(results.progress().keys, 7);
-    let mut asked: Vec<_> = nodes.iter().flat_map(|node| node.scans.asked()).collect();
-    asked.sort_by_key(|request| request.limit);
-    let limits: Vec<_> = asked.iter().map(|request| request.limit).collect();
+    let mut requests: Vec<_> = nodes
+        .iter()
+        .flat_map(|node| node.scans.requests())
+        .collect();
+    requests.sort_by_key(|request| request.limit);
+    let limits: Vec<_> = requests.iter().map(|request| request.limit).collect();
     assert_eq!(limits, [8, 10]);
-    let options = asked[0].options.as_ref().unwrap();
+    let options = requests[0].options.as_ref().unwrap();
     assert!(options.strength.is_some() && options.fallback.is_empty());
 }
 
 #[tokio::test]
-async fn a_scan_that_is_left_has_a_token_that_leaves_nothing_out() {
+async fn resume_token_of_an_unfinished_scan_skips_no_keys() {
     let node = silent().await;
     node.scans
-        .answer(|_| vec![page("ab", "after b", false), page("cd", "after d", false)]);
+        .set_script(|_| vec![page("ab", "after b", false), page("cd", "after d", false)]);
     let mut results = client(&node).await.scan("b").keys();
     for _ in 0..4 {
         results.next().await.unwrap().unwrap();
@@ -102,7 +105,8 @@ async fn a_scan_that_is_left_has_a_token_that_leaves_nothing_out() {
 #[tokio::test]
 async fn a_scan_ends_at_its_limit() {
     let node = silent().await;
-    node.scans.answer(|_| vec![page("ab", "after b", false)]);
+    node.scans
+        .set_script(|_| vec![page("ab", "after b", false)]);
     let (keys, results) = all(client(&node).await.scan("b").limit(2).keys()).await;
     assert_eq!(keys, "ab");
     assert!(!results.is_done());
@@ -110,48 +114,48 @@ async fn a_scan_ends_at_its_limit() {
 }
 
 #[tokio::test]
-async fn a_scan_fails_at_once_where_trying_again_is_of_no_use_and_else_when_time_is_over() {
+async fn scan_retries_only_transient_errors_until_the_timeout() {
     let node = silent().await;
-    node.scans.answer(|request: &proto::ScanRequest| {
+    node.scans.set_script(|request: &proto::ScanRequest| {
         match request.range.as_ref().unwrap().bucket.as_str() {
-            "nowhere" => vec![refused(Code::NotFound, ErrorReason::BucketUnknown)],
+            "nowhere" => vec![rejected(Code::NotFound, ErrorReason::BucketUnknown)],
             _ => vec![draining()],
         }
     });
-    let hasty = client_of(&[&node])
+    let impatient = client_of(&[&node])
         .timeout(Duration::from_millis(300))
         .attempts(1);
-    let hasty = hasty.connect().await.unwrap();
-    let error: Error = hasty.scan("nowhere").count().await.unwrap_err();
+    let impatient = impatient.connect().await.unwrap();
+    let error: Error = impatient.scan("nowhere").count().await.unwrap_err();
     assert_eq!(error.reason(), ErrorReason::BucketUnknown);
     assert_eq!((error.attempts(), error.outcome()), (1, None));
-    let error = hasty.scan("b").count().await.unwrap_err();
+    let error = impatient.scan("b").count().await.unwrap_err();
     assert_eq!(error.reason(), ErrorReason::NodeDraining);
     assert!(error.attempts() > 1, "{error}");
 }
 
 #[tokio::test]
-async fn the_time_of_a_slow_reader_is_not_that_of_the_next_call() {
+async fn a_slow_reader_does_not_use_up_the_timeout() {
     let node = silent().await;
     let calls = AtomicUsize::new(0);
     node.scans
-        .answer(move |_| match calls.fetch_add(1, Ordering::Relaxed) {
+        .set_script(move |_| match calls.fetch_add(1, Ordering::Relaxed) {
             0 => vec![page("a", "after a", false), draining()],
             1 => vec![draining()],
             _ => vec![page("b", "after b", true)],
         });
     let timeout = Duration::from_millis(200);
-    let hasty = client_of(&[&node]).timeout(timeout).connect().await;
-    let mut results = hasty.unwrap().scan("b").keys();
+    let impatient = client_of(&[&node]).timeout(timeout).connect().await;
+    let mut results = impatient.unwrap().scan("b").keys();
     assert_eq!(results.next().await.unwrap().unwrap(), "a");
     tokio::time::sleep(timeout).await;
     assert_eq!(results.next().await.unwrap().unwrap(), "b");
 }
 
 #[tokio::test]
-async fn a_scan_counts_and_tells_what_keys_hold() {
+async fn scan_counts_keys_and_returns_entries() {
     let node = silent().await;
-    node.scans.answer(|_| {
+    node.scans.set_script(|_| {
         let mut page = page("ab", "end", true).unwrap();
         let merged = proto::MergedValue {
             count: Some(3),
@@ -165,7 +169,7 @@ async fn a_scan_counts_and_tells_what_keys_hold() {
             }],
             ..proto::GetResponse::default()
         });
-        let Answer::Get(value) = found("value") else {
+        let OpResult::Get(value) = found("value") else {
             unreachable!("`found` returns a get response")
         };
         page.rows[1].result = Some(value);
@@ -183,40 +187,41 @@ async fn a_scan_counts_and_tells_what_keys_hold() {
 }
 
 #[tokio::test]
-async fn a_watch_tells_what_happens_and_goes_on() {
+async fn watch_delivers_events_and_resumes() {
     let node = silent().await;
-    let told = |synced, token: &'static str| WatchResponse {
+    let message = |synced, token: &'static str| WatchResponse {
         synced,
         resume_token: token.into(),
         ..WatchResponse::default()
     };
-    node.watches.answer(move |request: &proto::WatchRequest| {
-        if request.resume_token.is_empty() {
-            return vec![
-                Ok(told(false, "begun")),
-                Ok(told(true, "in sync")),
-                draining(),
-            ];
-        }
-        let changes = vec![proto::KeyChange {
-            replayed: true,
-            ..proto::KeyChange::default()
-        }];
-        let all = WatchResponse {
-            gap: true,
-            changes: changes.clone(),
-            complete_until: Some(prost_types::Timestamp {
-                seconds: 1,
-                nanos: 0,
-            }),
-            ..told(true, "3")
-        };
-        let last = WatchResponse {
-            changes,
-            ..told(false, "4")
-        };
-        vec![Ok(all), Ok(last)]
-    });
+    node.watches
+        .set_script(move |request: &proto::WatchRequest| {
+            if request.resume_token.is_empty() {
+                return vec![
+                    Ok(message(false, "begun")),
+                    Ok(message(true, "in sync")),
+                    draining(),
+                ];
+            }
+            let changes = vec![proto::KeyChange {
+                replayed: true,
+                ..proto::KeyChange::default()
+            }];
+            let all = WatchResponse {
+                gap: true,
+                changes: changes.clone(),
+                complete_until: Some(prost_types::Timestamp {
+                    seconds: 1,
+                    nanos: 0,
+                }),
+                ..message(true, "3")
+            };
+            let last = WatchResponse {
+                changes,
+                ..message(false, "4")
+            };
+            vec![Ok(all), Ok(last)]
+        });
     let client = client(&node).await;
     let mut watch = client
         .watch("b")
@@ -237,11 +242,11 @@ async fn a_watch_tells_what_happens_and_goes_on() {
     assert_eq!(watch.resume_token(), "3");
     let second = SystemTime::UNIX_EPOCH + Duration::from_secs(1);
     assert_eq!(watch.complete_until(), Some(second));
-    let asked = node.watches.asked();
-    assert_eq!(asked[1].resume_token, "in sync");
-    assert!(asked[0].include_current && asked[0].omit_data);
+    let requests = node.watches.requests();
+    assert_eq!(requests[1].resume_token, "in sync");
+    assert!(requests[0].include_current && requests[0].omit_data);
     assert!(matches!(
-        &asked[0].target,
+        &requests[0].target,
         Some(proto::watch_request::Target::Key(key)) if key.key == "a"
     ));
 }
@@ -249,8 +254,8 @@ async fn a_watch_tells_what_happens_and_goes_on() {
 #[tokio::test]
 async fn a_stream_reopens_when_its_token_expires() {
     let node = silent().await;
-    node.scans.answer(|request: &proto::ScanRequest| {
-        let expired = refused(Code::Unauthenticated, ErrorReason::Unspecified);
+    node.scans.set_script(|request: &proto::ScanRequest| {
+        let expired = rejected(Code::Unauthenticated, ErrorReason::Unspecified);
         match &request.resume_token[..] {
             b"" => vec![page("a", "after a", false), expired],
             b"after a" => vec![page("b", "after b", false), expired],
@@ -262,5 +267,5 @@ async fn a_stream_reopens_when_its_token_expires() {
     assert_eq!(results.next().await.unwrap().unwrap(), "b");
     let error = results.next().await.unwrap().unwrap_err();
     assert_eq!(error.code(), Code::Unauthenticated);
-    assert_eq!(node.scans.asked().len(), 3);
+    assert_eq!(node.scans.requests().len(), 3);
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tonic::Code;
 
-use super::node::{Node, Reply, failure, refusing_address};
-use super::{Answer, client_of, found, request_id, stored};
+use super::node::{Node, Reply, closed_address, failure};
+use super::{OpResult, client_of, found, request_id, stored};
 use crate::proto::operation::Op;
 use crate::proto::{DeleteResponse, ErrorReason, WriteOutcome};
 use crate::{Delete, Error, Mutation, Outcome, Pipeline, Put, WriteOptions};
@@ -52,11 +52,11 @@ async fn put_all(pipeline: &Pipeline, count: usize) -> Vec<Result<(), Error>> {
 }
 
 #[tokio::test]
-async fn a_pipeline_matches_answers_with_operations() {
+async fn pipeline_matches_responses_to_operations() {
     let node = Node::start(|operation| match (bucket(operation), operation) {
         ("nowhere", _) => unknown_bucket(),
-        (_, Op::Get(_)) => Reply::Answer(found("value")),
-        _ => Reply::Answer(stored(1)),
+        (_, Op::Get(_)) => Reply::Success(found("value")),
+        _ => Reply::Success(stored(1)),
     })
     .await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -74,7 +74,7 @@ async fn a_pipeline_matches_answers_with_operations() {
 }
 
 #[tokio::test]
-async fn a_pipeline_goes_on_with_the_next_token() {
+async fn pipeline_switches_to_a_renewed_token() {
     let is_revoked = Arc::new(AtomicBool::new(false));
     let revoked = Arc::clone(&is_revoked);
     let node = Node::start(move |_| {
@@ -85,7 +85,7 @@ async fn a_pipeline_goes_on_with_the_next_token() {
                 WriteOutcome::NotApplied,
             ));
         }
-        Reply::Answer(stored(1))
+        Reply::Success(stored(1))
     })
     .await;
     let tokens = Arc::new(AtomicUsize::new(0));
@@ -109,11 +109,11 @@ async fn a_pipeline_goes_on_with_the_next_token() {
 }
 
 #[tokio::test]
-async fn a_pipeline_sends_again_what_a_broken_stream_left() {
+async fn pipeline_retries_operations_from_a_broken_stream() {
     let sent = AtomicUsize::new(0);
     let node = Node::start(move |_| match sent.fetch_add(1, Ordering::Relaxed) {
         20 => Reply::EndStream,
-        _ => Reply::Answer(stored(1)),
+        _ => Reply::Success(stored(1)),
     })
     .await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -127,7 +127,7 @@ async fn a_pipeline_sends_again_what_a_broken_stream_left() {
 }
 
 #[tokio::test]
-async fn a_pipeline_has_no_more_in_flight_than_it_may() {
+async fn pipeline_respects_its_in_flight_limit() {
     let node = Node::start(|_| Reply::Hang).await;
     let client = client_of(&[&node])
         .timeout(Duration::from_millis(200))
@@ -149,8 +149,8 @@ async fn a_pipeline_has_no_more_in_flight_than_it_may() {
 }
 
 #[tokio::test]
-async fn a_closed_pipeline_has_finished_and_takes_no_more() {
-    let node = Node::start(|_| Reply::Answer(stored(1))).await;
+async fn closed_pipeline_rejects_operations() {
+    let node = Node::start(|_| Reply::Success(stored(1))).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let pipeline = client.pipeline();
     let results = put_all(&pipeline, 10).await;
@@ -163,8 +163,8 @@ async fn a_closed_pipeline_has_finished_and_takes_no_more() {
 }
 
 #[tokio::test]
-async fn an_operation_that_fits_no_message_does_not_end_the_stream() {
-    let node = Node::start(|_| Reply::Answer(stored(1))).await;
+async fn an_oversized_operation_does_not_end_the_stream() {
+    let node = Node::start(|_| Reply::Success(stored(1))).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let pipeline = client.pipeline();
     let huge = vec![0; 5 * 1024 * 1024];
@@ -175,14 +175,14 @@ async fn an_operation_that_fits_no_message_does_not_end_the_stream() {
 }
 
 #[tokio::test]
-async fn a_batch_sends_again_only_the_items_that_failed_for_now() {
+async fn batch_retries_only_transient_failures() {
     let failed = AtomicUsize::new(0);
     let node = Node::start(move |operation| match bucket(operation) {
         "nowhere" => unknown_bucket(),
         "slow" if failed.fetch_add(1, Ordering::Relaxed) == 0 => draining(),
         _ => match operation {
-            Op::Delete(_) => Reply::Answer(Answer::Delete(DeleteResponse::default())),
-            _ => Reply::Answer(stored(1)),
+            Op::Delete(_) => Reply::Success(OpResult::Delete(DeleteResponse::default())),
+            _ => Reply::Success(stored(1)),
         },
     })
     .await;
@@ -206,12 +206,12 @@ async fn a_batch_sends_again_only_the_items_that_failed_for_now() {
 }
 
 #[tokio::test]
-async fn an_item_of_a_batch_with_a_request_id_is_not_sent_again_after_its_failure_for_good() {
+async fn batch_with_a_request_id_does_not_resend_permanent_failures() {
     let failed = AtomicUsize::new(0);
     let node = Node::start(move |operation| match bucket(operation) {
         "nowhere" => unknown_bucket(),
         _ if failed.fetch_add(1, Ordering::Relaxed) == 0 => draining(),
-        _ => Reply::Answer(stored(1)),
+        _ => Reply::Success(stored(1)),
     })
     .await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -241,11 +241,11 @@ async fn an_item_of_a_batch_with_a_request_id_is_not_sent_again_after_its_failur
 }
 
 #[tokio::test]
-async fn a_batch_sends_again_the_items_that_had_no_answer() {
+async fn batch_retries_items_without_a_response() {
     let first = AtomicUsize::new(0);
     let node = Node::start(move |_| match first.fetch_add(1, Ordering::Relaxed) {
         1 => Reply::EndStream,
-        _ => Reply::Answer(found("value")),
+        _ => Reply::Success(found("value")),
     })
     .await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -266,7 +266,7 @@ async fn a_batch_that_reaches_no_node_fails_as_a_whole() {
     assert_eq!(error.attempts(), 2);
     drop(node);
 
-    let (_socket, address) = refusing_address();
+    let (_socket, address) = closed_address();
     let client = crate::Client::builder([address])
         .attempts(2)
         .connect_lazy()

@@ -32,7 +32,8 @@ impl Adder {
         let in_progress = request["inProgress"].as_u64();
         let in_progress =
             in_progress.ok_or_else(|| Failure::Unknown("inProgress is missing".to_owned()))?;
-        let adding = (0..in_progress).map(|_| add_in_turn(counter.clone(), Arc::clone(&sums)));
+        let adding =
+            (0..in_progress).map(|_| add_until_stopped(counter.clone(), Arc::clone(&sums)));
         let adding = Mutex::new(adding.collect());
         Ok(Self { sums, adding })
     }
@@ -48,7 +49,7 @@ impl Adder {
     }
 }
 
-async fn add_in_turn(counter: Counter, sums: Arc<Sums>) {
+async fn add_until_stopped(counter: Counter, sums: Arc<Sums>) {
     while !sums.is_over.load(Ordering::Relaxed) {
         // An error without an outcome means that the addition counts and only reading the value failed.
         match counter.add(1).await.map_err(|error| error.outcome()) {

@@ -19,12 +19,7 @@ use crate::operations::Result;
 pub(crate) struct Iterations(Mutex<HashMap<String, Arc<AsyncMutex<Iteration>>>>);
 
 impl Iterations {
-    pub(crate) async fn carry_out(
-        &self,
-        op: &str,
-        client: Result<Client>,
-        request: &Json,
-    ) -> Result {
+    pub(crate) async fn execute(&self, op: &str, client: Result<Client>, request: &Json) -> Result {
         let name = request["scan"]
             .as_str()
             .unwrap_or_else(|| text(request, "watch"));

@@ -22,7 +22,7 @@ use crate::json::Failure;
 use crate::operations::Testee;
 
 /// The cancellation signal of each in-flight request, by ID.
-type UnderWay = Arc<Mutex<HashMap<u64, Arc<Notify>>>>;
+type InFlight = Arc<Mutex<HashMap<u64, Arc<Notify>>>>;
 
 #[tokio::main]
 async fn main() {
@@ -35,51 +35,51 @@ async fn main() {
         }
     });
     let testee = Arc::new(Testee::default());
-    let under_way = UnderWay::default();
+    let in_flight = InFlight::default();
     while let Some(line) = requests.recv().await {
         let request: Json = match serde_json::from_str(&line) {
             Ok(request) => request,
             Err(error) => {
-                answer(&Json::Null, Err(Failure::Unknown(error.to_string())));
+                respond(&Json::Null, Err(Failure::Unknown(error.to_string())));
                 continue;
             }
         };
-        start(&testee, &under_way, request);
+        start(&testee, &in_flight, request);
     }
 }
 
 /// Starts a request. Requests that later ones depend on (clients, sessions, pipelines and cancellations) finish before
 /// this function returns.
-fn start(testee: &Arc<Testee>, under_way: &UnderWay, request: Json) {
+fn start(testee: &Arc<Testee>, in_flight: &InFlight, request: Json) {
     let id = request["id"].clone();
     if request["op"] == "cancel" {
         let of = request["of"].as_u64().unwrap_or_default();
-        if let Some(cancel) = under_way.lock().expect("not poisoned").get(&of) {
+        if let Some(cancel) = in_flight.lock().expect("not poisoned").get(&of) {
             cancel.notify_one();
         }
-        return answer(&id, Ok(json!({})));
+        return respond(&id, Ok(json!({})));
     }
     if let Some(done) = testee.set_up(&request) {
-        return answer(&id, done);
+        return respond(&id, done);
     }
     let number = id.as_u64().unwrap_or_default();
     let cancel = Arc::new(Notify::new());
-    under_way
+    in_flight
         .lock()
         .expect("not poisoned")
         .insert(number, Arc::clone(&cancel));
     let testee = Arc::clone(testee);
-    let under_way = Arc::clone(under_way);
+    let in_flight = Arc::clone(in_flight);
     tokio::spawn(async move {
         let after = request["cancelAfterMs"].as_u64();
         let result = tokio::select! {
-            result = testee.carry_out(&request) => result,
+            result = testee.execute(&request) => result,
             // Dropping the future cancels the operation.
             () = cancel.notified() => Err(Failure::cancelled(&request)),
             () = elapse(after) => Err(Failure::cancelled(&request)),
         };
-        under_way.lock().expect("not poisoned").remove(&number);
-        answer(&id, result);
+        in_flight.lock().expect("not poisoned").remove(&number);
+        respond(&id, result);
     });
 }
 
@@ -90,7 +90,7 @@ async fn elapse(ms: Option<u64>) {
     }
 }
 
-fn answer(id: &Json, result: Result<Json, Failure>) {
+fn respond(id: &Json, result: Result<Json, Failure>) {
     let line = match result {
         Ok(ok) => json!({ "id": id, "ok": ok }),
         Err(failure) => json!({ "id": id, "error": failure.to_json() }),

@@ -56,7 +56,7 @@ impl Testee {
         }
     }
 
-    pub(crate) async fn carry_out(&self, request: &Json) -> Result {
+    pub(crate) async fn execute(&self, request: &Json) -> Result {
         match text(request, "op") {
             "get" | "put" | "delete" | "touch" | "update" => self.on_one_key(request).await,
             "compareAndSet" | "compareAndDelete" => {
@@ -84,7 +84,7 @@ impl Testee {
             "placement" => self.placement(request).await,
             op @ ("scan" | "watch" | "count" | "take" | "leave") => {
                 self.iterations
-                    .carry_out(op, self.client(request), request)
+                    .execute(op, self.client(request), request)
                     .await
             }
             "pipelined" => self.pipelined(request).await,
@@ -151,7 +151,7 @@ impl Testee {
                 }
                 _ => {
                     let update = session.update(bucket, key, update::change(request)?);
-                    update::carry_out(update, request).await
+                    update::execute(update, request).await
                 }
             };
         }
@@ -159,7 +159,7 @@ impl Testee {
         match op {
             "update" => {
                 let update = client.update(bucket, key, update::change(request)?);
-                update::carry_out(update, request).await
+                update::execute(update, request).await
             }
             _ => stateless(&client, op, request).await,
         }
@@ -434,7 +434,7 @@ fn items_json<T>(
     to_json: fn(&T) -> Json,
 ) -> Json {
     let results = items.into_iter().enumerate().map(|(index, item)| {
-        let mut json = result_json(item.map(|answer| to_json(&answer)).map_err(Failure::from));
+        let mut json = result_json(item.map(|output| to_json(&output)).map_err(Failure::from));
         json["index"] = index.into();
         json
     });

@@ -9,12 +9,12 @@ pub(crate) fn own_tls() -> Option<ClientTlsConfig> {
         let path = std::env::var(name).expect("KINDRED_CA requires KINDRED_CERT and KINDRED_KEY");
         std::fs::read(path).expect("the certificate and key files should be readable")
     };
-    let authority =
+    let ca_certificate =
         Certificate::from_pem(std::fs::read(ca).expect("the CA file should be readable"));
     let identity = Identity::from_pem(read("KINDRED_CERT"), read("KINDRED_KEY"));
     Some(
         ClientTlsConfig::new()
-            .ca_certificate(authority)
+            .ca_certificate(ca_certificate)
             .identity(identity),
     )
 }

@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 use crate::json::{self, Failure, text};
 use crate::operations::{Result, only_field};
 
-pub(crate) async fn carry_out<T, F>(mut update: Update<T, F>, request: &Json) -> Result
+pub(crate) async fn execute<T, F>(mut update: Update<T, F>, request: &Json) -> Result
 where
     Update<T, F>: IntoFuture<Output = std::result::Result<Updated, Error>>,
 {
