@@ -7,40 +7,41 @@ import (
 	"time"
 )
 
-// Backoff between the attempts of one operation: exponential, with full jitter. The first retry usually goes to
-// another node, so it need not wait long.
+// Retries use exponential backoff with full jitter. The first retry usually goes to another node, so the base delay is
+// short.
 const (
 	backoffBase = 25 * time.Millisecond
 	backoffMax  = time.Second
 )
 
-// An operation is what the retry loop has to know about a call.
+// An operation describes a call to the retry loop.
 type operation struct {
 	name  string
 	write bool
 	key   Key
-	// requestID is that of a write, once it has one.
+	// requestID is the ID of a write, once one has been assigned.
 	requestID RequestID
 }
 
-// attempts counts the attempts of one operation, and remembers what they leave open.
+// attempts holds the retry state of one operation.
 type attempts struct {
 	op    operation
 	limit int
 	made  int
-	// endpoint is where the last attempt went. The next one avoids it.
+	// endpoint is the target of the last attempt. The next attempt avoids it.
 	endpoint *endpoint
-	// unknown: an attempt may have been applied. What a later attempt says holds for that one alone, so the whole
-	// stays unknown.
+	// unknown is true if any attempt may have been applied. A later failure describes only its own attempt, so the
+	// overall outcome stays unknown.
 	unknown bool
-	// wait is how long the next one has to wait at least, because of items of a batch.
+	// wait is the minimum delay before the next attempt. Failed batch items set it.
 	wait time.Duration
-	// mistake is what a person has to put right before an endpoint can be reached. It says more than that others are down.
+	// mistake describes a misconfiguration that makes an endpoint unreachable. It is reported in preference to other
+	// endpoints being down.
 	mistake string
 }
 
-// failed records that the last attempt failed, and returns what is to be told if there is no other. ended is why the
-// operation may not go on, or nil.
+// failed records the failure of the last attempt and returns the error to report if there is no retry. ended is the
+// reason that the operation must stop, or nil.
 func (a *attempts) failed(f failure, ended error) *Error {
 	e := &Error{
 		Op:          a.op.name,
@@ -79,13 +80,13 @@ func (a *attempts) noConnectionMessage(why *noConnection) string {
 	return cmp.Or(a.mistake, message)
 }
 
-// endedBy is e for a caller who gave up while the next attempt was waited for.
+// endedBy updates e to show that err interrupted the wait for the next attempt.
 func (e *Error) endedBy(err error) *Error {
 	e.Code, e.cause = codeOf(err), err
 	return e
 }
 
-// next tells whether there is to be another attempt after f, and how long to wait for it.
+// next reports whether to retry after f, and how long to wait first.
 func (a *attempts) next(f failure, ended bool, remaining time.Duration) (delay time.Duration, again bool) {
 	if a.made >= a.limit || !f.worthRetrying(ended) {
 		return 0, false
@@ -94,7 +95,7 @@ func (a *attempts) next(f failure, ended bool, remaining time.Duration) (delay t
 	return delay, delay < remaining
 }
 
-// backoff draws the delay after the given number of attempts.
+// backoff returns a random delay to wait after the given number of attempts.
 func backoff(made int) time.Duration {
 	ceiling := backoffMax
 	if shift := made - 1; shift < 6 {
@@ -103,8 +104,8 @@ func backoff(made int) time.Duration {
 	return rand.N(ceiling)
 }
 
-// raceBackoff draws the delay after so many lost races. Writers race when one begins while another reads and writes, so
-// the range begins with round, which is how long a read and a write take.
+// raceBackoff returns a random delay to wait after the given number of lost races. Writers race when their
+// read-modify-write cycles overlap, so the ceiling starts at cycle, the duration of one read and write.
 func raceBackoff(races int, round time.Duration) time.Duration {
 	ceiling := backoffMax
 	if shift := races - 1; shift < 10 {
@@ -113,8 +114,8 @@ func raceBackoff(races int, round time.Duration) time.Duration {
 	return rand.N(max(ceiling, 1))
 }
 
-// attempt calls once until it succeeds, or has failed for good. once makes one attempt, at a.endpoint, and tells with
-// its error whether anything can have been sent.
+// attempt calls once until it succeeds or fails permanently. once makes a single attempt against a.endpoint. If it
+// fails, it also reports whether the request may have been sent.
 func (c *Client) attempt(ctx context.Context, op operation, once func(ctx context.Context, a *attempts) (sent bool, err error)) error {
 	ctx, cancel := context.WithTimeout(ctx, c.options.timeout)
 	defer cancel()
@@ -147,7 +148,7 @@ func remaining(ctx context.Context) time.Duration {
 	return time.Until(deadline)
 }
 
-// sleep waits, and tells whether ctx allows going on.
+// sleep waits for delay. It returns false if ctx is done first.
 func sleep(ctx context.Context, delay time.Duration) bool {
 	timer := time.NewTimer(delay)
 	defer timer.Stop()

@@ -30,7 +30,7 @@ func alwaysPut(err error) func(*fakeNode) {
 	}
 }
 
-func TestRetryGoesToTheNextEndpointWithTheSameRequestID(t *testing.T) {
+func TestRetryUsesNextEndpointAndSameRequestID(t *testing.T) {
 	draining := startNode(t, alwaysPut(failing(codes.Unavailable, notApplied(ReasonNodeDraining))))
 	healthy := startNode(t, func(*fakeNode) {})
 	c := dialNodes(t, []*fakeNode{draining, healthy})
@@ -44,15 +44,15 @@ func TestRetryGoesToTheNextEndpointWithTheSameRequestID(t *testing.T) {
 		ids[string(r.GetOptions().GetRequestId())] = true
 	}
 	if len(ids) != 10 {
-		t.Errorf("10 puts have %d request ids", len(ids))
+		t.Errorf("10 puts used %d request IDs", len(ids))
 	}
 	refused := requests[*kindredv1.PutRequest](draining)
 	if len(refused) != 5 {
-		t.Errorf("the draining node was asked %d times, want 5", len(refused))
+		t.Errorf("the draining node got %d requests, want 5", len(refused))
 	}
 	for _, r := range refused {
 		if !ids[string(r.GetOptions().GetRequestId())] {
-			t.Errorf("request id %x did not come back", r.GetOptions().GetRequestId())
+			t.Errorf("request ID %x was not reused for the retry", r.GetOptions().GetRequestId())
 		}
 	}
 }
@@ -82,7 +82,7 @@ func TestRetryTable(t *testing.T) {
 		{"defect", failing(codes.Internal, unknown(ReasonUnspecified)), 1, OutcomeUnknown},
 		{"unavailable without a detail", status.Error(codes.Unavailable, ""), 3, OutcomeUnknown},
 		{"internal without a detail", status.Error(codes.Internal, ""), 3, OutcomeUnknown},
-		{"cancelled by the server", status.Error(codes.Canceled, ""), 3, OutcomeUnknown},
+		{"canceled by the server", status.Error(codes.Canceled, ""), 3, OutcomeUnknown},
 		{"unimplemented", status.Error(codes.Unimplemented, ""), 1, OutcomeUnknown},
 		{"exhausted without a detail", status.Error(codes.ResourceExhausted, ""), 1, OutcomeUnknown},
 	}
@@ -105,7 +105,7 @@ func TestRetryTable(t *testing.T) {
 	}
 }
 
-func TestAfterAnUnknownAttemptTheWholeIsUnknown(t *testing.T) {
+func TestUnknownOutcomePersistsAcrossAttempts(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onPut = script[*kindredv1.PutRequest](t,
 			fails[*kindredv1.PutResponse](status.Error(codes.Unavailable, "the connection broke")),
@@ -118,17 +118,17 @@ func TestAfterAnUnknownAttemptTheWholeIsUnknown(t *testing.T) {
 		t.Errorf("got %v after %d attempts, want UNKNOWN after 2", e.Outcome, e.Attempts)
 	}
 	if !errors.Is(err, ErrKeyExists) || !errors.Is(err, ErrOutcomeUnknown) {
-		t.Errorf("%v matches not both of ErrKeyExists and ErrOutcomeUnknown", err)
+		t.Errorf("%v should match both ErrKeyExists and ErrOutcomeUnknown", err)
 	}
 }
 
-func TestWhatWasNeverSentIsNotApplied(t *testing.T) {
+func TestUnsentWriteIsNotApplied(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	address := listener.Addr().String()
-	listener.Close() // Now nobody listens there.
+	listener.Close() // Leaves the port closed.
 	c, err := NewClient([]string{address}, WithAttempts(2))
 	if err != nil {
 		t.Fatal(err)
@@ -140,7 +140,7 @@ func TestWhatWasNeverSentIsNotApplied(t *testing.T) {
 	}
 }
 
-func TestABrokenConnectionLeavesAWriteUnknown(t *testing.T) {
+func TestBrokenConnectionMakesOutcomeUnknown(t *testing.T) {
 	arrived := make(chan struct{})
 	n := startNode(t, func(n *fakeNode) {
 		n.onPut = func(ctx context.Context, _ *kindredv1.PutRequest) (*kindredv1.PutResponse, error) {
@@ -160,7 +160,7 @@ func TestABrokenConnectionLeavesAWriteUnknown(t *testing.T) {
 	}
 }
 
-func TestRetryAfterIsWaitedFor(t *testing.T) {
+func TestRetryHonorsRetryAfter(t *testing.T) {
 	const pause = 120 * time.Millisecond
 	busy := notApplied(ReasonNodeOverloaded)
 	busy.RetryAfter = durationpb.New(pause)
@@ -176,11 +176,11 @@ func TestRetryAfterIsWaitedFor(t *testing.T) {
 		t.Fatal(err)
 	}
 	if took := time.Since(start); took < pause {
-		t.Errorf("tried again after %v, want at least %v", took, pause)
+		t.Errorf("retried after %v, want at least %v", took, pause)
 	}
 }
 
-func TestNoWaitBeyondTheTimeout(t *testing.T) {
+func TestRetryDoesNotWaitPastTimeout(t *testing.T) {
 	busy := notApplied(ReasonNodeOverloaded)
 	busy.RetryAfter = durationpb.New(time.Hour)
 	n := startNode(t, alwaysPut(failing(codes.ResourceExhausted, busy)))
@@ -195,7 +195,7 @@ func TestNoWaitBeyondTheTimeout(t *testing.T) {
 	}
 }
 
-func TestTheServerIsToldTheTimeThatIsLeft(t *testing.T) {
+func TestDeadlinePropagatesToServer(t *testing.T) {
 	left := make(chan time.Duration, 1)
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = func(ctx context.Context, _ *kindredv1.GetRequest) (*kindredv1.GetResponse, error) {
@@ -209,7 +209,7 @@ func TestTheServerIsToldTheTimeThatIsLeft(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := <-left; got > time.Minute || got < 30*time.Second {
-		t.Errorf("with the timeout of the client: %v left, want a minute", got)
+		t.Errorf("with the client's timeout: %v left, want a minute", got)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -217,11 +217,11 @@ func TestTheServerIsToldTheTimeThatIsLeft(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := <-left; got > 20*time.Second {
-		t.Errorf("with an earlier deadline of the caller: %v left", got)
+		t.Errorf("with an earlier context deadline: %v left", got)
 	}
 }
 
-func TestCancelling(t *testing.T) {
+func TestCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	n := startNode(t, func(n *fakeNode) {
 		n.onPut = func(ctx context.Context, _ *kindredv1.PutRequest) (*kindredv1.PutResponse, error) {
@@ -235,20 +235,20 @@ func TestCancelling(t *testing.T) {
 	_, err := c.Put(ctx, "", "k", Value{})
 	e := asError(t, err)
 	if e.Code != codes.Canceled || e.Outcome != OutcomeUnknown || e.Attempts != 1 || !errors.Is(err, context.Canceled) {
-		t.Errorf("a write under way: got %+v", e)
+		t.Errorf("in-flight write: got %+v", e)
 	}
 
 	_, err = c.Put(ctx, "", "k", Value{})
 	e = asError(t, err)
 	if e.Code != codes.Canceled || e.Outcome != OutcomeNotApplied || e.Attempts != 0 || !errors.Is(err, context.Canceled) {
-		t.Errorf("a write that was not begun: got %+v", e)
+		t.Errorf("write that never started: got %+v", e)
 	}
 	if got := len(requests[*kindredv1.PutRequest](n)); got != 1 {
 		t.Errorf("the server saw %d writes, want 1", got)
 	}
 }
 
-func TestCancellingBetweenAttempts(t *testing.T) {
+func TestCancelBetweenAttempts(t *testing.T) {
 	busy := notApplied(ReasonNodeOverloaded)
 	busy.RetryAfter = durationpb.New(4 * time.Second)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -276,7 +276,7 @@ func TestAfterClose(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	if err := c.Close(); err != nil {
-		t.Errorf("the second Close: %v", err)
+		t.Errorf("second Close: %v", err)
 	}
 }
 
@@ -289,17 +289,17 @@ func TestBackoff(t *testing.T) {
 		}
 		ceiling *= time.Millisecond
 		if longest > ceiling || longest < ceiling/2 {
-			t.Errorf("after %d attempts: at most %v, want up to %v", i+1, longest, ceiling)
+			t.Errorf("after %d attempts: longest delay is %v, want close to %v", i+1, longest, ceiling)
 		}
 	}
 }
 
-func TestErrorTellsTheRequestID(t *testing.T) {
+func TestErrorIncludesRequestID(t *testing.T) {
 	n := startNode(t, alwaysPut(failing(codes.FailedPrecondition, notApplied(ReasonKeyExists))))
 	c := dialNodes(t, []*fakeNode{n})
 	_, err := c.Put(t.Context(), "", "k", Value{})
 	sent := requests[*kindredv1.PutRequest](n)[0].GetOptions().GetRequestId()
 	if e := asError(t, err); e.RequestID.String() != fmt.Sprintf("%x", sent) {
-		t.Errorf("sent with request id %x, got %+v", sent, e)
+		t.Errorf("sent with request ID %x, got %+v", sent, e)
 	}
 }

@@ -18,18 +18,18 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A BatchItem is what became of one item of a batch: a Result, or an Err.
+// A BatchItem holds either the Result or the Err of one item in a batch.
 type BatchItem[T any] struct {
-	// Index is the position of the item in what the batch was asked for.
+	// Index is the position of the item in the slice that was passed to the batch.
 	Index  int
 	Result T
 	Err    error
 }
 
-// BatchGet reads up to 1,000 keys, and yields one item for each, in the order in which the answers come. Each
-// succeeds or fails alone. [WithMinContext] is not allowed.
+// BatchGet reads up to 1,000 keys and yields one item per key, in the order that the responses arrive. Each item
+// succeeds or fails independently. [WithMinContext] is not allowed.
 //
-// The call is made when the iteration begins, and given up when it is left.
+// The call starts when iteration begins. Breaking out of the loop cancels it.
 func (c *Client) BatchGet(ctx context.Context, keys []Key, opts ...ReadOption) iter.Seq[BatchItem[GetResult]] {
 	op := operation{name: "batch get"}
 	all := make([]*kindredv1.Key, len(keys))
@@ -61,7 +61,7 @@ func (c *Client) BatchGet(ctx context.Context, keys []Key, opts ...ReadOption) i
 	return b.items(ctx)
 }
 
-// A Mutation is one write of a batch: see [NewPut] and [NewDelete].
+// A Mutation is one write in a batch. Create one with [NewPut] or [NewDelete].
 type Mutation struct {
 	key     Key
 	value   Value
@@ -70,23 +70,25 @@ type Mutation struct {
 	isPut   bool
 }
 
-// NewPut returns a mutation that stores a value. Write options given here replace those of the batch.
+// NewPut returns a mutation that stores a value. Its write options override the batch's options.
 func NewPut(bucket, key string, value Value, opts ...PutOption) Mutation {
 	return Mutation{key: Key{bucket, key}, value: value, puts: opts, isPut: true}
 }
 
-// NewDelete returns a mutation that deletes a key. Write options given here replace those of the batch.
+// NewDelete returns a mutation that deletes a key. Its write options override the batch's options.
 func NewDelete(bucket, key string, opts ...DeleteOption) Mutation {
 	return Mutation{key: Key{bucket, key}, deletes: opts}
 }
 
-// BatchWrite carries out up to 1,000 writes, of at most 4 MiB together, and yields one item for each, in the order in
-// which the answers come. They are independent: it is no transaction, and writes of the same key take effect in no
-// particular order. A request id given here covers the whole batch: each item without one of its own gets one that is
-// made of it and of the item's index. [Error.RequestID] tells it.
+// BatchWrite executes up to 1,000 writes, totaling at most 4 MiB, and yields one item per write in the order that the
+// responses arrive. A batch is not a transaction: the writes are independent, and writes to the same key are applied in
+// no particular order.
 //
-// The call is made when the iteration begins. Leaving the iteration gives it up: writes whose item was not seen may
-// have been applied or not.
+// A request ID in opts covers the whole batch. Each item without its own ID gets one derived from the batch's ID and
+// the item's index. [Error.RequestID] reports the derived ID.
+//
+// The call starts when iteration begins. Breaking out of the loop cancels it, and the writes that were not yet yielded
+// may or may not have been applied.
 func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...WriteOption) iter.Seq[BatchItem[*WriteResult]] {
 	op := operation{name: "batch write", write: true}
 	options := c.writeOptions()
@@ -124,8 +126,8 @@ func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...W
 	return b.items(ctx)
 }
 
-// proto encodes the mutation, and returns its request id. Its options are those of the batch with its own laid over them:
-// whatever else is sent with it, it stays the same write.
+// proto encodes the mutation and returns its request ID. The mutation carries its own options merged over the batch's,
+// so it remains the same write when it is retried with a different set of items.
 func (m Mutation) proto(batch *kindredv1.WriteOptions, index int) (*kindredv1.Mutation, RequestID) {
 	id := RequestID(batch.GetRequestId()).item(index)
 	own := proto.CloneOf(batch)
@@ -144,7 +146,7 @@ func (m Mutation) proto(batch *kindredv1.WriteOptions, index int) (*kindredv1.Mu
 	return &kindredv1.Mutation{Op: &kindredv1.Mutation_Delete{Delete: del}}, RequestID(own.RequestId)
 }
 
-// these returns the items with the given indexes.
+// these returns the elements of all at the given indexes.
 func these[T any](all []T, indexes []int) []T {
 	some := make([]T, len(indexes))
 	for i, index := range indexes {
@@ -160,43 +162,43 @@ func mutationResult(response *kindredv1.BatchWriteResponse) *WriteResult {
 	return deleteResultFromProto(response.GetDelete())
 }
 
-// A receiver returns the next answer of a stream: its index, its status if it failed, and its result if not.
+// A receiver returns the next response on a stream: the item's index, and either its failure status or its result.
 type receiver[T any] func() (index int, status *kindredv1.ItemStatus, result func() T, err error)
 
-// A batch is one BatchGet or BatchWrite.
+// A batch is one call to BatchGet or BatchWrite.
 type batch[T any] struct {
 	client  *Client
 	op      operation
 	size    int
 	refused error
-	// ids are the request ids of the items. Nil for reads.
+	// ids holds the request ID of each item. It is nil for reads.
 	ids []RequestID
-	// repeat is told which items are sent again after they may have been applied. Nil for reads.
+	// repeat marks items as retries, because an earlier attempt may have applied them. It is nil for reads.
 	repeat func(open []int)
-	// call sends the items that are open. The receiver's index is the place among these.
+	// call sends the pending items. The receiver returns indexes into pending.
 	call func(ctx context.Context, kv kindredv1.KeyValueServiceClient, open []int, to grpc.CallOption) (receiver[T], error)
 }
 
-// An itemState is how far one item of a batch is.
+// An itemState tracks the progress of one item in a batch.
 type itemState struct {
-	// done: its result has been handed out.
+	// done is true once the item's result has been delivered.
 	done bool
-	// unknown: an attempt at it may have been applied.
+	// unknown is true if any attempt may have applied the item.
 	unknown bool
-	// failed is what the last attempt at it was answered, if it is to be sent again. Nil: it had no answer.
+	// failed is the retryable error from the item's last attempt. It is nil if that attempt got no response.
 	failed *Error
 }
 
-// errItemsLeft ends an attempt in which every item was answered, and some failed only for now.
-var errItemsLeft = status.Error(codes.Unavailable, "items are to be sent again")
+// errItemsLeft ends an attempt in which every item got a response, but some failed transiently.
+var errItemsLeft = status.Error(codes.Unavailable, "some items must be retried")
 
-// items makes the call, and yields what comes. Items that have no answer, because the call broke, or that failed only for now
-// are sent again, and only those: one that was refused for good must not be applied after all.
+// items makes the call and yields the results. It retries only the items that failed transiently or got no response
+// because the call broke. An item that was reported as permanently rejected must never be applied later.
 func (b *batch[T]) items(ctx context.Context) iter.Seq[BatchItem[T]] {
 	return func(yield func(BatchItem[T]) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		// There is room for all, so that a slow loop costs the call no time.
+		// The buffer holds every item, so a slow consumer doesn't use up the call's timeout.
 		items := make(chan BatchItem[T], b.size)
 		go func() {
 			defer close(items)
@@ -227,8 +229,8 @@ func (b *batch[T]) items(ctx context.Context) iter.Seq[BatchItem[T]] {
 	}
 }
 
-// unfinished returns the error of an item that is not sent again, because call has failed for good: its own, or that of the
-// call, which it wraps.
+// unfinished returns the error for an item that won't be retried because the call failed permanently. That is the
+// item's own error if it has one, and otherwise the call's error, which is wrapped for writes.
 func (b *batch[T]) unfinished(index int, state itemState, call error) error {
 	e, ok := call.(*Error)
 	switch {
@@ -248,9 +250,9 @@ func (b *batch[T]) unfinished(index int, state itemState, call error) error {
 	return &item
 }
 
-// failed records that an attempt at an item was answered with a failure, and returns what is to be told if there is no other.
+// failed records a failure response for an item and returns the error to report if there is no retry.
 func (b *batch[T]) failed(index int, state *itemState, a *attempts, f failure) *Error {
-	// Of a copy: that this item is open says nothing of the others.
+	// Work on a copy, because this item's unknown outcome must not affect the other items.
 	item := *a
 	item.unknown = state.unknown
 	if b.ids != nil {
@@ -261,7 +263,7 @@ func (b *batch[T]) failed(index int, state *itemState, a *attempts, f failure) *
 	return e
 }
 
-// once makes one attempt at the items that are not done.
+// once makes one attempt for all items that are not done.
 func (b *batch[T]) once(ctx context.Context, a *attempts, states []itemState, items chan<- BatchItem[T]) (sent bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -289,7 +291,7 @@ func (b *batch[T]) once(ctx context.Context, a *attempts, states []itemState, it
 	for {
 		place, failed, result, err := receive()
 		if errors.Is(err, io.EOF) && missing > 0 {
-			err = status.Error(codes.Unavailable, "the stream ended before all items were answered")
+			err = status.Error(codes.Unavailable, "the stream ended before every item got a response")
 		}
 		if errors.Is(err, io.EOF) {
 			if slices.ContainsFunc(states, func(state itemState) bool { return !state.done }) {

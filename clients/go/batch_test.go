@@ -79,7 +79,7 @@ func TestBatchGetYieldsEachItemOnce(t *testing.T) {
 	}
 }
 
-func TestBatchWriteThatBreaks(t *testing.T) {
+func TestBatchWriteRetriesAfterBrokenStream(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onBatchWrite = func(_ *kindredv1.BatchWriteRequest, stream grpc.ServerStreamingServer[kindredv1.BatchWriteResponse]) error {
 			if len(requests[*kindredv1.BatchWriteRequest](n)) == 1 {
@@ -102,7 +102,7 @@ func TestBatchWriteThatBreaks(t *testing.T) {
 	if items[0].Err != nil || string(items[0].Result.Context.Bytes()) != "c" {
 		t.Errorf("item 0: %+v", items[0])
 	}
-	// The second attempt says that it was not applied, and nobody knows of the first.
+	// The second attempt was not applied, but the outcome of the first is unknown.
 	if e := asError(t, items[1].Err); e.Reason != ReasonNotEnoughReplicas || e.Outcome != OutcomeUnknown || e.Attempts != 2 {
 		t.Errorf("item 1: %+v", e)
 	}
@@ -117,20 +117,20 @@ func TestBatchWriteThatBreaks(t *testing.T) {
 	sent[0].GetMutations()[1].GetDelete().Options.Retry = proto.Bool(true)
 	sent[0].GetMutations()[2].GetPut().Options.Retry = proto.Bool(true)
 	if len(open) != 2 || !proto.Equal(open[0], sent[0].GetMutations()[1]) || !proto.Equal(open[1], sent[0].GetMutations()[2]) {
-		t.Errorf("sent again %v", open)
+		t.Errorf("retried %v", open)
 	}
 	for i, id := range [][]byte{
 		1: open[0].GetDelete().GetOptions().GetRequestId(),
 		2: open[1].GetPut().GetOptions().GetRequestId(),
 	} {
 		if i > 0 && asError(t, items[i].Err).RequestID.String() != fmt.Sprintf("%x", id) {
-			t.Errorf("item %d was sent with request id %x: %+v", i, id, items[i].Err)
+			t.Errorf("item %d was sent with request ID %x: %+v", i, id, items[i].Err)
 		}
 	}
 }
 
-// TestBatchWriteLeavesWhatWasRefused: the caller was told that the item is not applied, so it must not be sent again.
-func TestBatchWriteLeavesWhatWasRefused(t *testing.T) {
+// An item that was reported as not applied must never be resent.
+func TestBatchWriteDoesNotRetryRejectedItems(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onBatchWrite = func(r *kindredv1.BatchWriteRequest, stream grpc.ServerStreamingServer[kindredv1.BatchWriteResponse]) error {
 			if len(requests[*kindredv1.BatchWriteRequest](n)) == 1 {
@@ -162,14 +162,13 @@ func TestBatchWriteLeavesWhatWasRefused(t *testing.T) {
 	}
 	for _, mutation := range requests[*kindredv1.BatchWriteRequest](n)[1].GetMutations() {
 		if string(mutation.GetPut().GetKey().GetKey()) == "a" {
-			t.Error("the refused item was sent again")
+			t.Error("the rejected item was retried")
 		}
 	}
 }
 
-// TestBatchSendsAgainWhatFailedForNow: such an item is refused by one node, and taken by the next. Each attempt has only those that
-// are left, and says of each whether it may have been applied.
-func TestBatchSendsAgainWhatFailedForNow(t *testing.T) {
+// Each attempt must contain only the remaining items, and must mark those that may already have been applied.
+func TestBatchRetriesTransientItemFailures(t *testing.T) {
 	refusals := map[string][]*kindredv1.ErrorDetail{
 		"draining": {notApplied(ReasonNodeDraining)},
 		"late":     {unknown(ReasonQuorumTimeout)},
@@ -209,7 +208,7 @@ func TestBatchSendsAgainWhatFailedForNow(t *testing.T) {
 		}
 	}
 	if count != len(names) || len(failed) != 3 {
-		t.Errorf("%d items, of which failed %v", count, failed)
+		t.Errorf("got %d items, with failures %v", count, failed)
 	}
 	for name, want := range map[string]Error{
 		"full":   {Reason: ReasonDiskFull, Outcome: OutcomeNotApplied, Attempts: 3},
@@ -236,8 +235,8 @@ func TestBatchSendsAgainWhatFailedForNow(t *testing.T) {
 	}
 }
 
-// TestBatchWaitsAsLongAsAnItemAsks, and gives up only those items that ask for more time than is left.
-func TestBatchWaitsAsLongAsAnItemAsks(t *testing.T) {
+// Only the items whose retry delay exceeds the remaining time should fail.
+func TestBatchHonorsItemRetryAfter(t *testing.T) {
 	const wait = 300 * time.Millisecond
 	var asked []time.Time
 	n := startNode(t, func(n *fakeNode) {
@@ -264,12 +263,12 @@ func TestBatchWaitsAsLongAsAnItemAsks(t *testing.T) {
 		}
 	}
 	if len(asked) != 2 || asked[1].Sub(asked[0]) < wait {
-		t.Errorf("asked at %v", asked)
+		t.Errorf("requests arrived at %v", asked)
 	}
 }
 
-// TestCancelledBetweenTwoAttempts: an item that failed for now tells why, and that the caller gave up.
-func TestCancelledBetweenTwoAttempts(t *testing.T) {
+// The item's error must report both its transient failure and the cancellation.
+func TestBatchCanceledBetweenAttempts(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	n := startNode(t, func(n *fakeNode) {
 		n.onBatchWrite = func(_ *kindredv1.BatchWriteRequest, stream grpc.ServerStreamingServer[kindredv1.BatchWriteResponse]) error {
@@ -325,7 +324,7 @@ func TestBatchWriteOptions(t *testing.T) {
 	}
 }
 
-func TestLeavingABatchEndsItsCall(t *testing.T) {
+func TestBreakingOutOfBatchCancelsCall(t *testing.T) {
 	ended := make(chan struct{})
 	n := startNode(t, func(n *fakeNode) {
 		n.onBatchGet = func(_ *kindredv1.BatchGetRequest, stream grpc.ServerStreamingServer[kindredv1.BatchGetResponse]) error {
@@ -347,7 +346,7 @@ func TestLeavingABatchEndsItsCall(t *testing.T) {
 	<-ended
 }
 
-func TestCancelledBatch(t *testing.T) {
+func TestBatchCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	n := startNode(t, func(n *fakeNode) {
 		n.onBatchWrite = func(_ *kindredv1.BatchWriteRequest, stream grpc.ServerStreamingServer[kindredv1.BatchWriteResponse]) error {

@@ -7,7 +7,8 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// What the layer costs beside the bare stub, with a server that does nothing. internal/bench measures with a real one.
+// These benchmarks measure the client's overhead over the bare stub, using a no-op server. internal/bench uses a real
+// cluster.
 
 func answerAtOnce(context.Context, *kindredv1.GetRequest) (*kindredv1.GetResponse, error) {
 	return found("c", "v"), nil

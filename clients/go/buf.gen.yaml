@@ -1,4 +1,4 @@
-# Run by run/generate, from the root of the repository.
+# Used by run/generate, which runs buf from the repository root.
 version: v2
 managed:
   enabled: true
@@ -6,7 +6,7 @@ managed:
     - file_option: go_package_prefix
       value: github.com/kindred-db/kindred/clients/go/gen
 plugins:
-  # Both built by run/setup, at the versions that tools/go.mod pins.
+  # run/setup builds both plugins at the versions pinned in tools/go.mod.
   - local: clients/go/.bin/protoc-gen-go
     out: clients/go/gen
     opt: paths=source_relative

@@ -21,32 +21,32 @@ const (
 	defaultTimeout  = 5 * time.Second
 	defaultAttempts = 4
 
-	// How long connecting to one endpoint may take.
+	// connectTimeout limits how long connecting to one endpoint may take.
 	connectTimeout = 2 * time.Second
 
 	userAgent = "kindred-go/0.3.0"
 
-	// A record may hold 8 MiB, a batch of them more; gRPC's own default is 4 MiB.
+	// gRPC's default limit is 4 MiB, but a record may hold 8 MiB and a batch may hold more.
 	maxReceiveBytes = 16 << 20
 )
 
-// A Client reads and writes keys of one cluster, through any of its nodes. It is safe for use by many goroutines,
-// and meant to be made once and kept.
+// A Client reads and writes keys in one cluster through any of its nodes. It is safe for concurrent use. Create it once
+// and reuse it.
 type Client struct {
 	options   options
 	endpoints *endpoints
-	routing   *routing // Nil unless asked for.
+	routing   *routing // Nil unless WithDirectRouting is set.
 
-	// ctx ends when the client is closed.
+	// ctx is canceled when the client is closed.
 	ctx   context.Context
 	close context.CancelFunc
 }
 
-// NewClient returns a client of the cluster whose nodes are reached at endpoints, each a "host:port". One is
-// enough; with several the load is spread, and those that are down are passed over.
+// NewClient returns a client for the cluster at the given "host:port" endpoints. One endpoint is enough. With several,
+// the client spreads the load across them and skips any that are down.
 //
-// It connects in the background, and does not fail because nodes are down. Close the client when it is no longer
-// needed.
+// The client connects in the background, so NewClient succeeds even if nodes are down. Call [Client.Close] when you are
+// done with the client.
 func NewClient(endpoints []string, opts ...Option) (*Client, error) {
 	o := options{timeout: defaultTimeout, attempts: defaultAttempts, updateAttempts: math.MaxInt}
 	for _, opt := range opts {
@@ -56,7 +56,7 @@ func NewClient(endpoints []string, opts ...Option) (*Client, error) {
 		return nil, err
 	}
 	if len(endpoints) == 0 {
-		return nil, errors.New("kindred: no endpoints")
+		return nil, errors.New("kindred: at least one endpoint is required")
 	}
 	dialled, err := dialAll(endpoints, o.dialOptions())
 	if err != nil {
@@ -71,8 +71,8 @@ func NewClient(endpoints []string, opts ...Option) (*Client, error) {
 	return c, nil
 }
 
-// Close closes all connections. Operations that are under way fail; close a [Pipeline] first to wait for what is
-// in it.
+// Close closes all connections, which fails any in-flight operations. To let the operations in a [Pipeline] finish,
+// close the pipeline first.
 func (c *Client) Close() error {
 	if c.closedError() != nil {
 		return nil
@@ -92,18 +92,19 @@ func (c *Client) closedError() error {
 	return nil
 }
 
-// Conn returns the connection to the next endpoint in turn, for the services that this package does not wrap:
+// Conn returns the connection to the next endpoint in round-robin order. Use it for services that this package does not
+// wrap:
 //
 //	topology := kindredv1.NewTopologyServiceClient(client.Conn())
 //
-// What is called through it has no timeout and is not retried.
+// Calls on this connection have no default timeout and are not retried.
 func (c *Client) Conn() grpc.ClientConnInterface {
 	return c.route(Key{}, nil).conn
 }
 
-// route picks where the next attempt goes: to a replica of the key if direct routing knows one, else to the next
-// endpoint in turn, and not to the last one again if that can be helped. If no endpoint in turn can be reached, because
-// their nodes have left the cluster, say, it picks any node that direct routing has learned of.
+// route picks the endpoint for the next attempt. It prefers a replica of the key if direct routing knows one. Otherwise
+// it takes the next configured endpoint, avoiding last if possible. If no configured endpoint is reachable, for example
+// because those nodes have left the cluster, it picks any node that direct routing has discovered.
 func (c *Client) route(key Key, last *endpoint) *endpoint {
 	if c.routing != nil && key.Key != "" {
 		if home := c.routing.home(key, last); home != nil {
@@ -119,7 +120,7 @@ func (c *Client) route(key Key, last *endpoint) *endpoint {
 	return next
 }
 
-// observe takes note of the layout that an answer was made with.
+// observe records the cluster map version that a response reported.
 func (c *Client) observe(topologyEpoch uint64) {
 	if c.routing != nil {
 		c.routing.observe(topologyEpoch)
@@ -134,7 +135,7 @@ type options struct {
 	attempts       int
 	updateAttempts int
 	tls            *tls.Config
-	token          func() string // Nil: none.
+	token          func() string // Nil if there is no token.
 	read           *kindredv1.ReadOptions
 	write          []WriteOption
 	resolvers      map[string]Resolver
@@ -142,29 +143,31 @@ type options struct {
 	dial           []grpc.DialOption
 }
 
-// WithTimeout bounds each operation as a whole, with all its attempts; an earlier deadline of the context given to
-// it counts too. Default: 5 s. The server cuts what is longer than its own limit (10 s unless configured otherwise).
+// WithTimeout limits the total time of each operation, including retries. If the operation's context has an earlier
+// deadline, that deadline applies. The default is 5 seconds. The server caps timeouts at its own limit, which is 10
+// seconds by default.
 func WithTimeout(timeout time.Duration) Option {
 	return func(o *options) { o.timeout = timeout }
 }
 
-// WithAttempts bounds how many times one operation is tried. Default: 4. 1 never retries.
+// WithAttempts sets the maximum number of attempts per operation. The default is 4, and 1 disables retries.
 func WithAttempts(n int) Option {
 	return func(o *options) { o.attempts = n }
 }
 
-// WithUpdateAttempts bounds how many times [Client.Update] writes when it loses races. Default: as often as time allows.
+// WithUpdateAttempts sets the maximum number of writes that [Client.Update] makes when it races with other writers. By
+// default, only time limits them.
 func WithUpdateAttempts(n int) Option {
 	return func(o *options) { o.updateAttempts = n }
 }
 
-// WithTLS encrypts the connections: RootCAs says whom to trust, Certificates who the client is. Default: plain text,
-// which is all that servers of version 0.1 offer.
+// WithTLS encrypts connections. config.RootCAs lists the CAs to trust, and config.Certificates identifies the client.
+// The default is plaintext, which is all that version 0.1 servers support.
 func WithTLS(config *tls.Config) Option {
 	return func(o *options) { o.tls = config }
 }
 
-// WithToken sends a bearer token with every call. It needs [WithTLS]: a token is never sent in plain text.
+// WithToken sends a bearer token with every call. It requires [WithTLS], because tokens are never sent in plaintext.
 func WithToken(token string) Option {
 	if token == "" {
 		return func(o *options) { o.token = nil }
@@ -172,13 +175,14 @@ func WithToken(token string) Option {
 	return WithTokenSource(func() string { return token })
 }
 
-// WithTokenSource is [WithToken] for a token that is renewed while the program runs. Each call asks source, which must be
-// quick and safe for use by many goroutines. Pipelines go on with the new token when the server refuses the old one.
+// WithTokenSource is like [WithToken], but for a token that is renewed while the program runs. The client calls source
+// for every RPC, so it must be fast and safe for concurrent use. Pipelines switch to the new token when the server
+// rejects the old one.
 func WithTokenSource(source func() string) Option {
 	return func(o *options) { o.token = source }
 }
 
-// WithReadOptions sets defaults for all reads.
+// WithReadOptions sets the default options for all reads.
 func WithReadOptions(opts ...ReadOption) Option {
 	return func(o *options) {
 		o.read = new(kindredv1.ReadOptions)
@@ -188,7 +192,7 @@ func WithReadOptions(opts ...ReadOption) Option {
 	}
 }
 
-// WithWriteOptions sets defaults for all writes.
+// WithWriteOptions sets the default options for all writes.
 func WithWriteOptions(opts ...WriteOption) Option {
 	return func(o *options) { o.write = opts }
 }
@@ -203,15 +207,15 @@ func WithResolver(bucket string, resolver Resolver) Option {
 	}
 }
 
-// WithDirectRouting sends each key to one of its replicas, which saves a hop inside the cluster. The client learns
-// where keys live from the cluster, and connects to all nodes at the addresses that those advertise; a key whose
-// replicas it cannot reach goes to the endpoints in turn, as without this option.
+// WithDirectRouting sends each request straight to a replica of its key, which saves a network hop. The client fetches
+// the placement table from the cluster and connects to every node at its advertised address. If no replica of a key is
+// reachable, the request goes to the configured endpoints as usual.
 func WithDirectRouting() Option {
 	return func(o *options) { o.directRouting = true }
 }
 
-// WithDialOptions adds options for the gRPC connections, for example interceptors. They come after the client's
-// own, so they can override them.
+// WithDialOptions adds gRPC dial options, such as interceptors. They are applied after the client's own options, so
+// they can override them.
 func WithDialOptions(opts ...grpc.DialOption) Option {
 	return func(o *options) { o.dial = append(o.dial, opts...) }
 }
@@ -219,13 +223,13 @@ func WithDialOptions(opts ...grpc.DialOption) Option {
 func (o *options) validate() error {
 	switch {
 	case o.timeout <= 0:
-		return fmt.Errorf("kindred: timeout %v is not more than zero", o.timeout)
+		return fmt.Errorf("kindred: timeout must be positive, got %v", o.timeout)
 	case o.attempts < 1:
-		return fmt.Errorf("kindred: %d attempts are less than 1", o.attempts)
+		return fmt.Errorf("kindred: attempts must be at least 1, got %d", o.attempts)
 	case o.updateAttempts < 1:
-		return fmt.Errorf("kindred: %d update attempts are less than 1", o.updateAttempts)
+		return fmt.Errorf("kindred: update attempts must be at least 1, got %d", o.updateAttempts)
 	case o.token != nil && o.tls == nil:
-		return errors.New("kindred: a token needs TLS")
+		return errors.New("kindred: an access token requires TLS")
 	}
 	return nil
 }
@@ -245,7 +249,7 @@ func (o *options) dialOptions() []grpc.DialOption {
 	opts := []grpc.DialOption{
 		grpc.WithTransportCredentials(transport),
 		grpc.WithUserAgent(userAgent),
-		// This client retries by itself, and knows what is safe to. A retry policy below it would hide attempts.
+		// The client retries on its own when that is safe. gRPC-level retries would hide attempts from it.
 		grpc.WithDisableRetry(),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxReceiveBytes)),

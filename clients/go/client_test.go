@@ -16,7 +16,7 @@ import (
 )
 
 func TestTLSAndToken(t *testing.T) {
-	// It has a certificate for 127.0.0.1.
+	// Borrow httptest's certificate for 127.0.0.1.
 	web := httptest.NewTLSServer(nil)
 	defer web.Close()
 	var authorization []string
@@ -45,11 +45,11 @@ func TestTLSAndToken(t *testing.T) {
 	defer stranger.Close()
 	_, err = stranger.Put(t.Context(), "", "k", Value{})
 	if e := asError(t, err); e.Outcome != OutcomeNotApplied {
-		t.Errorf("a certificate that nobody vouches for: %+v", e)
+		t.Errorf("untrusted certificate: %+v", e)
 	}
 }
 
-func TestConnReachesTheOtherServices(t *testing.T) {
+func TestConnReachesOtherServices(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onPlacement = func(*kindredv1.GetPlacementRequest) (*kindredv1.GetPlacementResponse, error) {
 			return &kindredv1.GetPlacementResponse{TopologyEpoch: 7}, nil

@@ -15,7 +15,7 @@ import (
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
 
-// keyOf returns a key that no other run has used.
+// keyOf returns a key that is unique to this test run.
 func keyOf(t *testing.T) string {
 	return fmt.Sprint(t.Name(), "/", kindred.NewRequestID())
 }
@@ -30,9 +30,9 @@ func dial(t *testing.T, opts ...kindred.Option) *kindred.Client {
 	return client
 }
 
-// TestClusterUpdatesLoseNothing lets many add to one set at a time, through different nodes.
+// TestClusterUpdatesLoseNothing adds to one set concurrently through different nodes.
 func TestClusterUpdatesLoseNothing(t *testing.T) {
-	// A busy machine may take its time.
+	// Allow extra time on a busy machine.
 	client := dial(t, kindred.WithTimeout(10*time.Second),
 		kindred.WithResolver("default", kindred.UnionOf[string]()))
 	key := keyOf(t)
@@ -105,7 +105,7 @@ func TestClusterDirectRoutingAgreesWithTheServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(homes) != 3 || !slices.Contains(homes, result.Report.Coordinator) {
-			t.Errorf("%q: homes %v, coordinator %s", key, homes, result.Report.Coordinator)
+			t.Errorf("%q: replicas %v, coordinator %s", key, homes, result.Report.Coordinator)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func TestClusterErrorsHaveDetails(t *testing.T) {
 	}
 }
 
-// TestClusterREADME runs the program of the README, as it stands there.
+// TestClusterREADME runs the README's example program and checks its output.
 func TestClusterREADME(t *testing.T) {
 	readme, err := os.ReadFile("README.md")
 	if err != nil {
@@ -134,7 +134,7 @@ func TestClusterREADME(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(readme), "```go\n"+string(program)+"```\n") {
-		t.Error("README.md does not show examples/cart/main.go as it is")
+		t.Error("README.md does not match examples/cart/main.go")
 	}
 	run := exec.Command("go", append([]string{"run", "./examples/cart"}, endpoints...)...)
 	run.Stderr = os.Stderr
@@ -143,6 +143,6 @@ func TestClusterREADME(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(readme), string(output)) {
-		t.Errorf("README.md does not show what the program prints:\n%s", output)
+		t.Errorf("README.md does not contain the program's output:\n%s", output)
 	}
 }

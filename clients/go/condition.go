@@ -8,49 +8,53 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A Condition is what must be true for a write to happen, in a linearizable bucket: the key is looked at and written in
-// one moment.
+// A Condition is a test that must be true for a write to be applied in a linearizable bucket. The test and the write
+// are atomic.
 type Condition struct{ message *kindredv1.Condition }
 
-// IfAbsent: the key has no value.
+// IfAbsent returns a condition that is true if the key has no value.
 func IfAbsent() Condition {
 	return Condition{&kindredv1.Condition{Test: &kindredv1.Condition_Absent{Absent: true}}}
 }
 
-// IfPresent: the key has a value.
+// IfPresent returns a condition that is true if the key has a value.
 func IfPresent() Condition {
 	return Condition{&kindredv1.Condition{Test: &kindredv1.Condition_Present{Present: true}}}
 }
 
-// IfRevision: nobody has written the key since the answer that had this revision.
+// IfRevision returns a condition that is true if the key has not been written since the given revision.
 func IfRevision(revision uint64) Condition {
 	return Condition{&kindredv1.Condition{Test: &kindredv1.Condition_Revision{Revision: revision}}}
 }
 
-// IfData: the value has exactly this [Value.Data]. It may have been another in between.
+// IfData returns a condition that is true if the key's [Value.Data] equals data, even if the key held another value in
+// between.
 func IfData(data []byte) Condition {
 	return Condition{&kindredv1.Condition{Test: &kindredv1.Condition_Data{Data: data}}}
 }
 
-// A CompareResult is the answer to a write under a [Condition].
+// A CompareResult is the result of a write with a [Condition].
 type CompareResult struct {
-	// Applied is false when the condition was: then this call has written nothing.
+	// Applied is false if the condition was false, in which case this call wrote nothing.
 	Applied bool
-	// WriteResult is that of the write. If not Applied, only Context and Revision are set, and tell what is there.
+	// WriteResult describes the write. If Applied is false, only Context and Revision are set, and they describe the
+	// key's current state.
 	WriteResult
-	// Current is what the key holds, if not Applied and [WithCurrent] asked for it.
+	// Current is the key's current state. It is set only if Applied is false and the call used [WithCurrent].
 	Current GetResult
-	// Outcome is [OutcomeUnknown] if not Applied, and an earlier attempt had no answer: it may have been applied, and
-	// superseded since. Never with [IfRevision]. Otherwise it is [OutcomeNotApplied], or [OutcomeNone] if Applied.
+	// Outcome is [OutcomeNone] if Applied is true, and normally [OutcomeNotApplied] otherwise. It is [OutcomeUnknown]
+	// if Applied is false but an earlier attempt got no response, because that attempt may have been applied and then
+	// superseded. That never happens with [IfRevision].
 	Outcome Outcome
 }
 
-// PutIfAbsent stores a value if the key has none: of all who try, one succeeds. Only for linearizable buckets.
+// PutIfAbsent stores a value if the key has none. If several clients race, only one succeeds. It requires a
+// linearizable bucket.
 func (c *Client) PutIfAbsent(ctx context.Context, bucket, key string, value Value, opts ...PutOption) (*CompareResult, error) {
 	return c.CompareAndSet(ctx, bucket, key, IfAbsent(), value, opts...)
 }
 
-// CompareAndSet stores a value if the condition is true at that moment. Only for linearizable buckets.
+// CompareAndSet atomically stores a value if the condition is true. It requires a linearizable bucket.
 func (c *Client) CompareAndSet(
 	ctx context.Context, bucket, key string, condition Condition, value Value, opts ...PutOption,
 ) (*CompareResult, error) {
@@ -73,7 +77,7 @@ func (c *Client) CompareAndSet(
 	return condition.result(response.GetApplied(), putResultFromProto(response), response.GetCurrent(), unknown), nil
 }
 
-// CompareAndDelete deletes a key if the condition is true at that moment. Only for linearizable buckets.
+// CompareAndDelete atomically deletes a key if the condition is true. It requires a linearizable bucket.
 func (c *Client) CompareAndDelete(
 	ctx context.Context, bucket, key string, condition Condition, opts ...DeleteOption,
 ) (*CompareResult, error) {
@@ -94,7 +98,7 @@ func (c *Client) CompareAndDelete(
 	return condition.result(response.GetApplied(), deleteResultFromProto(response), response.GetCurrent(), unknown), nil
 }
 
-// exactly returns how linearizable buckets write, whatever the client's other writes do.
+// exactly returns the write options that linearizable buckets require, ignoring the client's defaults.
 func exactly() *kindredv1.WriteOptions {
 	o := new(kindredv1.WriteOptions)
 	for _, opt := range exact {
@@ -107,7 +111,7 @@ var exact = []WriteOption{WithConsistency(Linearizable), WithHandoff(Strict), Wi
 
 func (c Condition) invalid(op operation, value Value) error {
 	if c.message == nil {
-		return invalidArgument(op, "condition", "give IfAbsent, IfPresent, IfRevision or IfData")
+		return invalidArgument(op, "condition", "must be IfAbsent, IfPresent, IfRevision or IfData")
 	}
 	return op.invalid(value)
 }
@@ -118,7 +122,7 @@ func (c Condition) result(applied bool, written *WriteResult, current *kindredv1
 		return result
 	}
 	result.Outcome = OutcomeNotApplied
-	// Of a revision the server knows for certain whether an earlier attempt was applied.
+	// With a revision condition, the server knows for certain whether an earlier attempt was applied.
 	if _, certain := c.message.Test.(*kindredv1.Condition_Revision); unknown && !certain {
 		result.Outcome = OutcomeUnknown
 	}
@@ -128,7 +132,7 @@ func (c Condition) result(applied bool, written *WriteResult, current *kindredv1
 	return result
 }
 
-// putUnderCondition is the stub's Put, which fails if what it shows merges by itself.
+// putUnderCondition calls the stub's Put, and fails if the current value in the response is a CRDT.
 func putUnderCondition(
 	kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.PutRequest, opts ...grpc.CallOption,
 ) (*kindredv1.PutResponse, error) {
@@ -139,7 +143,7 @@ func putUnderCondition(
 	return response, errorOf(mergesByItself(response.GetCurrent()))
 }
 
-// deleteUnderCondition is the stub's Delete, which fails if what it shows merges by itself.
+// deleteUnderCondition calls the stub's Delete, and fails if the current value in the response is a CRDT.
 func deleteUnderCondition(
 	kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.DeleteRequest, opts ...grpc.CallOption,
 ) (*kindredv1.DeleteResponse, error) {

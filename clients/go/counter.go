@@ -9,38 +9,38 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A Counter is a number that merges by itself: what many add at the same time all counts. It is safe for use by many
-// goroutines, and meant to be kept: what is added while a call is under way goes into the next one together.
+// A Counter is a CRDT counter: all concurrent additions are counted. It is safe for concurrent use. Create it once and
+// reuse it, because it combines the additions made while a call is in flight into the next call.
 type Counter struct {
 	field field
 
 	mu sync.Mutex
-	// underWay tells whether there is a call. waiting are those that follow it, one after the other.
+	// underWay is true while a call is in flight. waiting holds the calls queued behind it, in order.
 	underWay bool
 	waiting  []*sum
-	// row belongs to the call that is under way.
+	// row is accessed only by the call in flight.
 	row *row
 }
 
-// A sum is what one call adds, for all who wait for its answer.
+// A sum is the combined amount of one call, shared by all callers that wait for its result.
 type sum struct {
 	ctx    context.Context
 	amount int64
 	sent   bool
-	// givenUp is what those have added who no longer wait for the answer, although the call was made.
+	// givenUp is the total added by callers that stopped waiting but whose amounts are still part of the call.
 	givenUp int64
 	answer  *Future[int64]
 }
 
-// Counter returns the counter at a key. It makes no call.
+// Counter returns a handle to the counter at a key. It does not contact the cluster.
 func (c *Client) Counter(bucket, key string, opts ...DataTypeOption) *Counter {
 	return &Counter{field: c.field(bucket, key, opts)}
 }
 
-// Add adds n, which may be negative, and returns the value of the counter right after that. The end of ctx takes back
-// what already waits for the next call only if the counter is exact.
+// Add adds n, which may be negative, and returns the counter's value right after the addition. If ctx is done while the
+// addition is queued for the next call, the addition is withdrawn only if the counter uses [WithExactCount].
 //
-// An [*Error] with [OutcomeNone] means that n was added, and that only the value could not be read.
+// An [*Error] with [OutcomeNone] means that n was added, but the new value could not be read.
 func (c *Counter) Add(ctx context.Context, n int64) (int64, error) {
 	c.mu.Lock()
 	if !c.underWay {
@@ -61,13 +61,13 @@ func (c *Counter) Add(ctx context.Context, n int64) (int64, error) {
 	return value, err
 }
 
-// Value reads the counter. It is 0 where nobody has counted.
+// Value reads the counter. It returns 0 if the counter does not exist.
 func (c *Counter) Value(ctx context.Context, opts ...ReadOption) (int64, error) {
 	value, err := c.field.read(ctx, opts)
 	return value.GetCount(), err
 }
 
-// join adds n to the last call that waits, or to a new one if that would be too large.
+// join adds n to the last queued call, or queues a new call if the sum would overflow.
 func (c *Counter) join(ctx context.Context, n int64) (*sum, error) {
 	op := operation{name: "update", write: true, key: c.field.key}
 	if err := ctx.Err(); err != nil {
@@ -80,7 +80,7 @@ func (c *Counter) join(ctx context.Context, n int64) (*sum, error) {
 			return last, nil
 		}
 	}
-	// It outlives the context of whoever came first: others wait for it, too.
+	// Other callers share this call, so it must outlive the first caller's context.
 	s := &sum{
 		ctx: context.WithoutCancel(ctx), amount: n, answer: &Future[int64]{op: op, done: make(chan struct{})},
 	}
@@ -88,12 +88,12 @@ func (c *Counter) join(ctx context.Context, n int64) (*sum, error) {
 	return s, nil
 }
 
-// giveUp takes n back for a caller whose context has ended, and returns what to tell them. err is what Wait told.
+// giveUp withdraws n for a caller whose context is done, and returns that caller's result. err is the error from Wait.
 func (c *Counter) giveUp(s *sum, n int64, err error) (int64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	select {
-	case <-s.answer.done: // Meanwhile, so n counts, or has failed with all the others.
+	case <-s.answer.done: // The call just finished, so n shares its result.
 		return s.answer.Result()
 	default:
 	}
@@ -109,9 +109,9 @@ func (c *Counter) giveUp(s *sum, n int64, err error) (int64, error) {
 	return 0, err
 }
 
-// next begins the next call, if there is one.
+// next starts the next queued call, if there is one.
 func (c *Counter) next() {
-	// Callers who have just had an answer often add again: they do so first, and travel together.
+	// Callers that just got a result often add again. Yield so that their additions can join this call.
 	runtime.Gosched()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -134,7 +134,7 @@ func (c *Counter) next() {
 	}()
 }
 
-// isCounted tells whether an addition that ended with err counts.
+// isCounted reports whether an addition that returned err was applied.
 func isCounted(err error) bool {
 	var failed *Error
 	return err == nil || errors.As(err, &failed) && failed.Outcome == OutcomeNone

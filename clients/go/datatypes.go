@@ -15,21 +15,21 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A DataTypeOption says how a value that merges by itself is reached and changed: [WithField], [WithInitialTTL],
-// [WithExactCount], or any
-// [WriteOption], which holds for each change. [WithRequestID] has no effect, because each change has an id of its own.
+// A DataTypeOption configures a CRDT handle. It is [WithField], [WithInitialTTL], [WithExactCount] or any
+// [WriteOption], which then applies to every change. [WithRequestID] has no effect, because each change gets its own
+// ID.
 type DataTypeOption interface {
 	applyToDataType(*field)
 }
 
-// WithField reaches a field of the key instead of the key's own value. path is up to 8 names of 1 to 255 bytes, from the
-// outermost to the innermost.
+// WithField selects a field of the key instead of the key's top-level value. path lists up to 8 names of 1 to 255 bytes
+// each, from outermost to innermost.
 func WithField(path ...string) DataTypeOption {
 	return dataTypeOption(func(f *field) { f.path = path })
 }
 
-// WithInitialTTL sets how long the value lives if a change creates it. Default: as the bucket says. [Client.Touch]
-// changes it later.
+// WithInitialTTL sets the TTL of the value if a change creates it. The default is the bucket's TTL. Use [Client.Touch]
+// to change the TTL later.
 func WithInitialTTL(ttl time.Duration) DataTypeOption {
 	return dataTypeOption(func(f *field) { f.ttl = durationpb.New(ttl) })
 }
@@ -38,11 +38,11 @@ type dataTypeOption func(*field)
 
 func (o dataTypeOption) applyToDataType(f *field) { o(f) }
 
-// A Set is a set of strings that merges by itself. Adding a member wins over a removal that had not seen it. Each method
-// is one call, however many members it is given.
+// A Set is a CRDT set of strings. An add wins over a concurrent remove of the same member. Each method makes one call,
+// regardless of the number of members.
 type Set struct{ field field }
 
-// Set returns the set at a key. It makes no call.
+// Set returns a handle to the set at a key. It does not contact the cluster.
 func (c *Client) Set(bucket, key string, opts ...DataTypeOption) *Set {
 	return &Set{c.field(bucket, key, opts)}
 }
@@ -52,18 +52,19 @@ func (s *Set) Add(ctx context.Context, members ...string) error {
 	return s.change(ctx, &kindredv1.SetChange{Add: bytesOf(members)})
 }
 
-// Remove removes members. It is no error if they are not there.
+// Remove removes members. Members that are not in the set are ignored.
 func (s *Set) Remove(ctx context.Context, members ...string) error {
 	return s.change(ctx, &kindredv1.SetChange{Remove: bytesOf(members)})
 }
 
-// Contains reads the whole set. To ask for several members, use [Set.Members] once.
+// Contains reports whether member is in the set. It reads the whole set, so to check several members, call
+// [Set.Members] once instead.
 func (s *Set) Contains(ctx context.Context, member string, opts ...ReadOption) (bool, error) {
 	members, err := s.Members(ctx, opts...)
 	return slices.Contains(members, member), err
 }
 
-// Members reads the set. It is sorted.
+// Members returns the members of the set in sorted order.
 func (s *Set) Members(ctx context.Context, opts ...ReadOption) ([]string, error) {
 	value, err := s.field.read(ctx, opts)
 	if err != nil {
@@ -92,18 +93,18 @@ func bytesOf(members []string) [][]byte {
 	return all
 }
 
-// A Flag is on or off, and merges by itself. Enabling wins over a disabling that had not seen it.
+// A Flag is a CRDT boolean. An enable wins over a concurrent disable.
 type Flag struct{ field field }
 
-// Flag returns the flag at a key. It makes no call.
+// Flag returns a handle to the flag at a key. It does not contact the cluster.
 func (c *Client) Flag(bucket, key string, opts ...DataTypeOption) *Flag {
 	return &Flag{c.field(bucket, key, opts)}
 }
 
-// Enable switches the flag on.
+// Enable turns the flag on.
 func (f *Flag) Enable(ctx context.Context) error { return f.change(ctx, true) }
 
-// Disable switches the flag off.
+// Disable turns the flag off.
 func (f *Flag) Disable(ctx context.Context) error { return f.change(ctx, false) }
 
 func (f *Flag) change(ctx context.Context, on bool) error {
@@ -111,16 +112,16 @@ func (f *Flag) change(ctx context.Context, on bool) error {
 	return err
 }
 
-// Enabled reads the flag. It is off where nobody has enabled it.
+// Enabled reports whether the flag is on. A flag that was never enabled is off.
 func (f *Flag) Enabled(ctx context.Context, opts ...ReadOption) (bool, error) {
 	value, err := f.field.read(ctx, opts)
 	return value.GetFlag(), err
 }
 
-// A Register holds the value that was assigned last.
+// A Register is a CRDT that holds the most recently assigned value.
 type Register struct{ field field }
 
-// Register returns the register at a key. It makes no call.
+// Register returns a handle to the register at a key. It does not contact the cluster.
 func (c *Client) Register(bucket, key string, opts ...DataTypeOption) *Register {
 	return &Register{c.field(bucket, key, opts)}
 }
@@ -135,7 +136,7 @@ func (r *Register) Assign(ctx context.Context, value Value) error {
 	return err
 }
 
-// Value reads the register. It is nil where nobody has assigned anything.
+// Value reads the register. It returns nil if no value has been assigned.
 func (r *Register) Value(ctx context.Context, opts ...ReadOption) (*Value, error) {
 	merged, err := r.field.read(ctx, opts)
 	if merged.GetAssign() == nil {
@@ -145,23 +146,23 @@ func (r *Register) Value(ctx context.Context, opts ...ReadOption) (*Value, error
 	return &value, nil
 }
 
-// An Extremum is the largest, or the smallest, number that anybody offered.
+// An Extremum is a CRDT that holds the largest or the smallest number offered to it.
 type Extremum struct {
 	field   field
 	largest bool
 }
 
-// Maximum returns the maximum at a key. It makes no call.
+// Maximum returns a handle to the maximum at a key. It does not contact the cluster.
 func (c *Client) Maximum(bucket, key string, opts ...DataTypeOption) *Extremum {
 	return &Extremum{c.field(bucket, key, opts), true}
 }
 
-// Minimum returns the minimum at a key. It makes no call.
+// Minimum returns a handle to the minimum at a key. It does not contact the cluster.
 func (c *Client) Minimum(bucket, key string, opts ...DataTypeOption) *Extremum {
 	return &Extremum{c.field(bucket, key, opts), false}
 }
 
-// Offer takes n into account, and returns the extremum right after that.
+// Offer merges n into the extremum and returns the resulting value.
 func (e *Extremum) Offer(ctx context.Context, n int64) (int64, error) {
 	change := &kindredv1.Change{Change: &kindredv1.Change_AtMost{AtMost: n}}
 	if e.largest {
@@ -172,7 +173,7 @@ func (e *Extremum) Offer(ctx context.Context, n int64) (int64, error) {
 	return number, err
 }
 
-// Value reads the extremum. ok is false where nobody has offered a number.
+// Value reads the extremum. ok is false if no number has been offered.
 func (e *Extremum) Value(ctx context.Context, opts ...ReadOption) (n int64, ok bool, err error) {
 	value, err := e.field.read(ctx, opts)
 	n, ok = e.of(value)
@@ -190,7 +191,7 @@ func (e *Extremum) of(value *kindredv1.MergedValue) (n int64, ok bool) {
 	}
 }
 
-// A field is a value that merges by itself: a key's own, or one below it.
+// A field addresses a CRDT: either a key's top-level value or one nested inside it.
 type field struct {
 	client *Client
 	key    Key
@@ -208,7 +209,7 @@ func (c *Client) field(bucket, key string, opts []DataTypeOption) field {
 	return f
 }
 
-// change makes a change in one call, with a request id of its own.
+// change applies a change in one call, with a new request ID.
 func (f *field) change(ctx context.Context, change *kindredv1.Change) (*kindredv1.UpdateResponse, error) {
 	id := NewRequestID()
 	op := operation{name: "update", write: true, key: f.key, requestID: id}
@@ -235,8 +236,8 @@ func (f *field) change(ctx context.Context, change *kindredv1.Change) (*kindredv
 	return response, nil
 }
 
-// markingRetries returns the stub's Update, which says of each call after the first that it is a retry. A node then looks
-// for the first attempt before it makes the change.
+// markingRetries wraps the stub's Update to mark every call after the first as a retry. The node then checks for the
+// first attempt before it applies the change.
 func markingRetries() func(kindredv1.KeyValueServiceClient, context.Context, *kindredv1.UpdateRequest, ...grpc.CallOption) (*kindredv1.UpdateResponse, error) {
 	calls := 0
 	return func(kv kindredv1.KeyValueServiceClient, ctx context.Context, request *kindredv1.UpdateRequest, opts ...grpc.CallOption) (*kindredv1.UpdateResponse, error) {
@@ -247,7 +248,7 @@ func markingRetries() func(kindredv1.KeyValueServiceClient, context.Context, *ki
 	}
 }
 
-// changed makes a change, and returns the field as it is then.
+// changed applies a change and returns the field's new value.
 func (f *field) changed(ctx context.Context, change *kindredv1.Change) (*kindredv1.MergedValue, error) {
 	response, err := f.change(ctx, change)
 	if err != nil {
@@ -256,15 +257,15 @@ func (f *field) changed(ctx context.Context, change *kindredv1.Change) (*kindred
 	return f.shown(ctx, response)
 }
 
-// shown returns the field as it was right after a change.
+// shown returns the field's value right after a change.
 func (f *field) shown(ctx context.Context, response *kindredv1.UpdateResponse) (*kindredv1.MergedValue, error) {
-	if response.GetValue() == nil { // The key holds too much for the answer.
+	if response.GetValue() == nil { // The value is too large for the response.
 		return f.read(ctx, nil)
 	}
 	return f.within(response.GetValue()), nil
 }
 
-// read returns nil where there is no such field.
+// read returns the field's value, or nil if the field does not exist.
 func (f *field) read(ctx context.Context, opts []ReadOption) (*kindredv1.MergedValue, error) {
 	op := operation{name: "get", key: f.key}
 	if err := op.invalid(Value{}); err != nil {
@@ -289,7 +290,7 @@ func (f *field) within(value *kindredv1.MergedValue) *kindredv1.MergedValue {
 	return value
 }
 
-// getPut is the stub's Get of a value that was put.
+// getPut calls the stub's Get, and fails if the key holds a CRDT.
 func getPut(kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.GetRequest, opts ...grpc.CallOption) (*kindredv1.GetResponse, error) {
 	response, err := kv.Get(ctx, r, opts...)
 	if err != nil {
@@ -298,7 +299,7 @@ func getPut(kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv
 	return response, errorOf(mergesByItself(response))
 }
 
-// getMerged is the stub's Get of a value that merges by itself.
+// getMerged calls the stub's Get, and fails if the key holds a plain value.
 func getMerged(kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.GetRequest, opts ...grpc.CallOption) (*kindredv1.GetResponse, error) {
 	response, err := kv.Get(ctx, r, opts...)
 	if err != nil {
@@ -307,25 +308,26 @@ func getMerged(kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindr
 	if response.GetState() == kindredv1.GetResponse_STATE_ABSENT || mergesByItself(response) != nil {
 		return response, nil
 	}
-	return nil, errorOf(typeMismatch(response, "the key holds a value that was put: read it with Get"))
+	return nil, errorOf(typeMismatch(response, "the key holds a plain value; read it with Get"))
 }
 
-// mergesByItself returns the failure of a read that wanted a value that was put, or nil if it found no other.
+// mergesByItself returns a type mismatch status if the response holds a CRDT, and nil otherwise.
 func mergesByItself(r *kindredv1.GetResponse) *kindredv1.ItemStatus {
 	if len(r.GetVersions()) == 0 || r.GetVersions()[0].GetMerged() == nil {
 		return nil
 	}
-	return typeMismatch(r, "the key holds a value that merges by itself: read it with Counter, Set or the like")
+	return typeMismatch(r, "the key holds a CRDT; read it with Counter, Set or another data type")
 }
 
-// typeMismatch is what a node says of a write of the wrong kind. It answers reads of both kinds.
+// typeMismatch builds the status that a node returns for a write of the wrong type. Nodes serve reads of either type,
+// so the client has to detect those mismatches itself.
 func typeMismatch(r *kindredv1.GetResponse, message string) *kindredv1.ItemStatus {
 	return &kindredv1.ItemStatus{
 		Code:    int32(codes.FailedPrecondition),
 		Message: message,
 		Detail: &kindredv1.ErrorDetail{
 			Reason: kindredv1.ErrorReason_ERROR_REASON_TYPE_MISMATCH,
-			// A write only shows what is there if it was refused.
+			// A write returns the current value only if it was rejected.
 			WriteOutcome: kindredv1.WriteOutcome_WRITE_OUTCOME_NOT_APPLIED,
 			SafeToRetry:  true,
 			Context:      r.GetContext(),
@@ -333,7 +335,7 @@ func typeMismatch(r *kindredv1.GetResponse, message string) *kindredv1.ItemStatu
 	}
 }
 
-// errorOf returns the status of an item as that of a call.
+// errorOf converts an item's status to a gRPC error.
 func errorOf(s *kindredv1.ItemStatus) error {
 	if s == nil {
 		return nil

@@ -17,7 +17,7 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// holding makes a node that holds value, and answers every update with it.
+// holding configures a node to hold value and return it from every update.
 func holding(value *kindredv1.MergedValue) func(*fakeNode) {
 	return func(n *fakeNode) {
 		n.onGet = func(context.Context, *kindredv1.GetRequest) (*kindredv1.GetResponse, error) {
@@ -29,7 +29,7 @@ func holding(value *kindredv1.MergedValue) func(*fakeNode) {
 	}
 }
 
-// counting makes a node that counts, after the failures.
+// counting configures a node to return the given failures, and then act as a counter.
 func counting(failures ...error) func(*fakeNode) {
 	var mu sync.Mutex
 	var count int64
@@ -48,7 +48,7 @@ func counting(failures ...error) func(*fakeNode) {
 	}
 }
 
-// amounts returns what each call has added.
+// amounts returns the amount that each call added.
 func amounts(n *fakeNode) []int64 {
 	var all []int64
 	for _, r := range requests[*kindredv1.UpdateRequest](n) {
@@ -57,7 +57,7 @@ func amounts(n *fakeNode) []int64 {
 	return all
 }
 
-func TestEachChangeHasARequestIDAndARetrySaysSo(t *testing.T) {
+func TestChangesHaveRequestIDsAndMarkRetries(t *testing.T) {
 	n := startNode(t, counting(failing(codes.Unavailable, notApplied(ReasonNodeDraining))))
 	c := dialNodes(t, []*fakeNode{n}, WithWriteOptions(WithRequestID(RequestID{1})))
 	visits := c.Counter("b", "visits", WithConsistency(One), WithInitialTTL(time.Minute))
@@ -77,14 +77,14 @@ func TestEachChangeHasARequestIDAndARetrySaysSo(t *testing.T) {
 		t.Errorf("marked as retries: %v", retries)
 	}
 	if ids[0] != ids[1] || ids[1] == ids[2] || len(ids[2]) != 16 {
-		t.Errorf("request ids: %x", ids)
+		t.Errorf("request IDs: %x", ids)
 	}
 	if o := sent[0].GetOptions(); Consistency(o.GetConsistency()) != One || sent[0].GetTtl().AsDuration() != time.Minute {
-		t.Errorf("the options did not arrive: %v", sent[0])
+		t.Errorf("the options were not sent: %v", sent[0])
 	}
 }
 
-func TestWhatIsAddedDuringACallGoesIntoTheNext(t *testing.T) {
+func TestCounterCombinesQueuedAdditions(t *testing.T) {
 	arrived, release := make(chan struct{}), make(chan struct{})
 	n := startNode(t, func(n *fakeNode) {
 		counting()(n)
@@ -108,7 +108,7 @@ func TestWhatIsAddedDuringACallGoesIntoTheNext(t *testing.T) {
 		})
 	}
 	wait := func(calls int, amount int64) {
-		waitUntil(t, "it waits for the next call", func() bool {
+		waitUntil(t, "the addition is queued", func() bool {
 			visits.mu.Lock()
 			defer visits.mu.Unlock()
 			return len(visits.waiting) == calls && visits.waiting[calls-1].amount == amount
@@ -116,31 +116,31 @@ func TestWhatIsAddedDuringACallGoesIntoTheNext(t *testing.T) {
 	}
 	add(t.Context(), -10, -10, nil)
 	<-arrived
-	// Whoever was first among them gives up, and the others do not suffer.
+	// Canceling the first queued caller must not affect the others.
 	ctx, cancel := context.WithCancel(t.Context())
 	add(ctx, 1, 0, ErrOutcomeUnknown)
 	wait(1, 1)
 	add(t.Context(), math.MaxInt64-1, math.MaxInt64-10, nil)
 	wait(1, math.MaxInt64)
-	// One call cannot hold more than that.
+	// This amount would overflow the queued sum, so it needs another call.
 	add(t.Context(), 3, math.MaxInt64-7, nil)
 	wait(2, 3)
 	cancel()
 	if _, err := visits.Add(ctx, 100); asError(t, err).Outcome != OutcomeNotApplied {
-		t.Errorf("a change that was not begun: got %v", err)
+		t.Errorf("change that never started: got %v", err)
 	}
 	close(release)
 	all.Wait()
 	if got := amounts(n); !slices.Equal(got, []int64{-10, math.MaxInt64, 3}) {
 		t.Errorf("added %d", got)
 	}
-	// And one that comes when nothing is under way does not wait.
+	// With no call in flight, an addition is sent immediately.
 	if got, err := visits.Add(t.Context(), 7); got != math.MaxInt64 || err != nil {
 		t.Errorf("got %d, %v", got, err)
 	}
 }
 
-func TestAFailureIsToldToAllWhoWaitForTheCall(t *testing.T) {
+func TestCounterReportsFailureToAllWaiters(t *testing.T) {
 	n := startNode(t, counting(failing(codes.FailedPrecondition, notApplied(ReasonTypeMismatch))))
 	visits := dialNodes(t, []*fakeNode{n}).Counter("b", "visits")
 	visits.underWay = true
@@ -152,7 +152,7 @@ func TestAFailureIsToldToAllWhoWaitForTheCall(t *testing.T) {
 			}
 		})
 	}
-	waitUntil(t, "both wait", func() bool {
+	waitUntil(t, "both additions are queued", func() bool {
 		visits.mu.Lock()
 		defer visits.mu.Unlock()
 		return len(visits.waiting) == 1 && visits.waiting[0].amount == 2
@@ -164,7 +164,7 @@ func TestAFailureIsToldToAllWhoWaitForTheCall(t *testing.T) {
 	}
 }
 
-func TestDataTypesSayWhatToChange(t *testing.T) {
+func TestDataTypesEncodeChanges(t *testing.T) {
 	n := startNode(t, holding(new(kindredv1.MergedValue)))
 	c := dialNodes(t, []*fakeNode{n})
 	ctx, page := t.Context(), WithField("page", "sub")
@@ -173,7 +173,7 @@ func TestDataTypesSayWhatToChange(t *testing.T) {
 	if err := errors.Join(maximum, minimum,
 		c.Set("b", "k", page).Add(ctx, "red", "\xff"),
 		c.Set("b", "k", page).Remove(ctx, "red"),
-		c.Set("b", "k", page).Add(ctx), // Nothing to add is no call.
+		c.Set("b", "k", page).Add(ctx), // An empty add makes no call.
 		c.Flag("b", "k", page).Enable(ctx),
 		c.Flag("b", "k", page).Disable(ctx),
 		c.Register("b", "k", page).Assign(ctx, Value{Data: []byte("x"), ContentType: "text/plain"}),
@@ -204,12 +204,12 @@ func TestDataTypesSayWhatToChange(t *testing.T) {
 		c.Register("b", "k").Assign(ctx, Value{ContentType: "\xff"}),
 	} {
 		if !errors.Is(err, ErrInvalidRequest) {
-			t.Errorf("what is no UTF-8: got %v", err)
+			t.Errorf("invalid UTF-8: got %v", err)
 		}
 	}
 }
 
-// readAll reads a field as each of the types.
+// readAll reads a field as each data type.
 func readAll(t *testing.T, c *Client, opts ...DataTypeOption) []any {
 	t.Helper()
 	ctx := t.Context()
@@ -236,7 +236,7 @@ func TestDataTypesReadTheirField(t *testing.T) {
 		AtMost:  proto.Int64(-7),
 	}
 	n := startNode(t, holding(&kindredv1.MergedValue{Fields: map[string]*kindredv1.MergedValue{"page": page}}))
-	// Without its data a counter would be 0.
+	// The counter would read as 0 if this default were applied.
 	c := dialNodes(t, []*fakeNode{n}, WithReadOptions(WithoutData()))
 	want := []any{int64(math.MinInt64), []string{"blue", "red"}, true, true, &Value{Data: []byte("x")}, int64(math.MaxInt64), true, int64(-7)}
 	if got := readAll(t, c, WithField("page")); !reflect.DeepEqual(got, want) {
@@ -249,15 +249,15 @@ func TestDataTypesReadTheirField(t *testing.T) {
 	}
 	nothing := []any{int64(0), []string{}, false, false, (*Value)(nil), int64(0), false, int64(0)}
 	if got := readAll(t, c, WithField("page", "none")); !reflect.DeepEqual(got, nothing) {
-		t.Errorf("a field that is not there: got %v", got)
+		t.Errorf("missing field: got %v", got)
 	}
 	empty := dialNodes(t, []*fakeNode{startNode(t, func(*fakeNode) {})})
 	if got := readAll(t, empty); !reflect.DeepEqual(got, nothing) {
-		t.Errorf("an absent key: got %v", got)
+		t.Errorf("absent key: got %v", got)
 	}
 }
 
-func TestAValueTooLargeForTheAnswerIsRead(t *testing.T) {
+func TestValueTooLargeForResponseIsReadSeparately(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		holding(&kindredv1.MergedValue{Count: proto.Int64(9)})(n)
 		n.onUpdate = func(context.Context, *kindredv1.UpdateRequest) (*kindredv1.UpdateResponse, error) {
@@ -269,7 +269,7 @@ func TestAValueTooLargeForTheAnswerIsRead(t *testing.T) {
 	}
 }
 
-func TestValuesOfTheOtherKindAreAnError(t *testing.T) {
+func TestTypeMismatch(t *testing.T) {
 	count := merged(&kindredv1.MergedValue{Count: proto.Int64(1)})
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = func(context.Context, *kindredv1.GetRequest) (*kindredv1.GetResponse, error) { return count, nil }

@@ -1,4 +1,4 @@
-// Package kindred is the Go client of Kindred, a Dynamo-style key-value store that is spoken to over gRPC.
+// Package kindred is the Go client for Kindred, a Dynamo-style key-value store with a gRPC API.
 //
 // A [Client] reads and writes keys through any node of a cluster:
 //
@@ -16,59 +16,63 @@
 //	case *kindred.Found:
 //		fmt.Printf("%s\n", r.Value.Data)
 //	case *kindred.Conflict:
-//		fmt.Println(len(r.Versions), "writes raced")
+//		fmt.Println(len(r.Versions), "concurrent versions")
 //	case *kindred.Absent:
-//		fmt.Println("nothing")
+//		fmt.Println("not found")
 //	}
 //
 // # Siblings
 //
-// There is no leader, and writes that race are not decided by a clock: a read shows them all, with one
-// [CausalContext]. A put [WithCausalContext] supersedes exactly what was seen. [Client.Update] does the whole round:
-// read, merge with the bucket's [Resolver], change, write, and again if the write raced.
+// Kindred has no leader and doesn't use clocks to choose between concurrent writes. A read returns all concurrent
+// versions (siblings) with one [CausalContext]. A put with [WithCausalContext] supersedes exactly the versions that
+// were read. [Client.Update] runs the whole cycle: it reads the key, merges siblings with the bucket's [Resolver],
+// applies your change and writes the result. If that write races with another, it merges again.
 //
-// # Values that merge by themselves
+// # CRDTs
 //
-// Counters, sets and others need neither a read before a change nor a resolver after it:
+// Counters, sets and the other data types merge concurrent changes automatically, so they need neither a read before a
+// change nor a resolver:
 //
 //	visits, err := client.Counter("default", "visits").Add(ctx, 1)
 //
-// # Sessions and levels
+// # Sessions and consistency levels
 //
-// Each operation may name how many replicas must answer, [WithConsistency]. A [Session] carries contexts from one
-// operation to the next, so that it reads its own writes and never goes back, even at [One].
+// [WithConsistency] sets how many replicas must respond to an operation. A [Session] carries causal contexts from one
+// operation to the next, which gives it read-your-writes and monotonic reads even at [One].
 //
 // # Errors
 //
-// Whatever fails is an [*Error]: its gRPC code, its reason, and, for a write, whether it may have been applied.
+// A failed operation returns an [*Error], which has the gRPC code, the reason and, for a write, whether it may have
+// been applied.
 //
 //	if errors.Is(err, kindred.ErrOutcomeUnknown) {
-//		// It may be there now, or appear later: send it again with the same request id, or ask WriteOutcome.
+//		// The write may have been applied. Retry it with the same request ID, or call WriteOutcome.
 //	}
 //
-// The client gives every write a request id, by which it counts once however often it is sent. So it retries by
-// itself what may succeed elsewhere or a moment later, within [WithAttempts] and [WithTimeout]. Contexts bound and
-// cancel operations as usual.
+// The client gives every write a request ID, so the write is applied once no matter how often it is sent. The client
+// retries transient failures automatically, within the limits set by [WithAttempts] and [WithTimeout]. Context
+// deadlines and cancellation work as usual.
 //
 // # Throughput
 //
-// A [Pipeline] keeps many operations in flight over one stream. [WithDirectRouting] sends each key to a node that
-// keeps it, which saves a hop.
+// A [Pipeline] keeps many operations in flight on one stream. [WithDirectRouting] sends each request straight to a
+// replica of its key, which saves a network hop.
 //
-// # Finding and following
+// # Scans and watches
 //
-// [Client.Scan] finds the keys of a bucket or a range, and [Client.Watch] follows what changes in it. Both are iterators that go
-// on through another node when one dies:
+// [Client.Scan] lists the keys in a bucket or range, and [Client.Watch] streams changes to them. Both provide iterators
+// that resume on another node if a node fails:
 //
 //	for key, err := range client.Scan("default", kindred.WithPrefix("order/")).All(ctx) {
 //
-// Keys of one group live together, in the order of their bytes. Where a function takes a bucket, "bucket/group" means a group in it:
+// The keys in a group are stored together in byte order. To use a group, pass "bucket/group" wherever a function takes
+// a bucket:
 //
 //	for day, err := range client.Scan("default/visits/ann").All(ctx) {
 //
-// # The bare stubs
+// # Generated stubs
 //
-// Everything clever is on the server, so the generated code in
-// [github.com/kindred-db/kindred/clients/go/gen/kindred/v1] is a complete client, too; [Client.Conn] serves the
+// The server does all the coordination, so the generated code in
+// [github.com/kindred-db/kindred/clients/go/gen/kindred/v1] is a complete client on its own. Use [Client.Conn] to call
 // services that this package does not wrap.
 package kindred

@@ -12,7 +12,7 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// An endpoint is one node, and the channel to it. gRPC reconnects it by itself.
+// An endpoint is a node's address and its gRPC channel, which reconnects automatically.
 type endpoint struct {
 	address string
 	conn    *grpc.ClientConn
@@ -28,7 +28,7 @@ func dial(address string, opts []grpc.DialOption) (*endpoint, error) {
 	return &endpoint{address: address, conn: conn, kv: kindredv1.NewKeyValueServiceClient(conn)}, nil
 }
 
-// usable tells whether a call would be sent at once. A channel that sleeps is woken for later ones.
+// usable reports whether a call would be sent immediately. It also reconnects an idle channel for later calls.
 func (e *endpoint) usable() bool {
 	return e.state() == connectivity.Ready
 }
@@ -36,14 +36,14 @@ func (e *endpoint) usable() bool {
 func (e *endpoint) state() connectivity.State {
 	state := e.conn.GetState()
 	if state == connectivity.Idle {
-		// The server closes connections that are idle or old. Without this a channel that others stand in for
-		// would sleep for ever.
+		// The server closes idle and old connections. Calls prefer ready channels, so this one would otherwise stay
+		// idle forever.
 		e.conn.Connect()
 	}
 	return state
 }
 
-// endpoints are those that the client was given.
+// endpoints holds the endpoints that were passed to NewClient.
 type endpoints struct {
 	all  []*endpoint
 	turn atomic.Uint32
@@ -61,13 +61,13 @@ func dialAll(addresses []string, opts []grpc.DialOption) (*endpoints, error) {
 	return es, nil
 }
 
-// next returns the first endpoint in the best state, from the one on whose turn it is; or, where an attempt failed at
-// last, from the one after that. One that is down is chosen only if all are: a call fails at once there. last is chosen
-// again only if the others are down.
+// next returns the first endpoint in the best connection state. The search starts at the next round-robin position or,
+// on a retry, just after last. A call to an endpoint that is down fails immediately, so next picks one only if all are
+// down. It picks last again only if all other endpoints are down.
 func (es *endpoints) next(last *endpoint) *endpoint {
 	var start int
 	if last == nil {
-		// The remainder first: where an int has 32 bits, not every turn fits it.
+		// Take the remainder before converting, because the counter can overflow a 32-bit int.
 		start = int(es.turn.Add(1) % uint32(len(es.all)))
 	} else {
 		start = slices.Index(es.all, last) + 1
@@ -91,7 +91,7 @@ func (es *endpoints) next(last *endpoint) *endpoint {
 }
 
 const (
-	// againRank puts the endpoint of the last attempt behind those that connect, and before those that are down.
+	// againRank ranks the last attempt's endpoint below endpoints that are connecting, and above those that are down.
 	againRank = 2
 	worstRank = 4
 )

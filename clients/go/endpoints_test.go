@@ -7,7 +7,7 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-func TestEndpointsTakeTurns(t *testing.T) {
+func TestEndpointsRoundRobin(t *testing.T) {
 	nodes := []*fakeNode{
 		startNode(t, func(*fakeNode) {}), startNode(t, func(*fakeNode) {}), startNode(t, func(*fakeNode) {}),
 	}
@@ -24,8 +24,8 @@ func TestEndpointsTakeTurns(t *testing.T) {
 	}
 }
 
-// TestTurnsGoOnAfterManyOperations fails where an int has 32 bits (GOARCH=386) if a turn can be negative.
-func TestTurnsGoOnAfterManyOperations(t *testing.T) {
+// On a 32-bit platform (GOARCH=386), this test fails if the round-robin index can become negative.
+func TestRoundRobinCounterOverflow(t *testing.T) {
 	c := dialNodes(t, []*fakeNode{startNode(t, func(*fakeNode) {}), startNode(t, func(*fakeNode) {})})
 	for _, turns := range []uint32{math.MaxInt32 - 1, math.MaxUint32 - 1} {
 		c.endpoints.turn.Store(turns)
@@ -37,11 +37,11 @@ func TestTurnsGoOnAfterManyOperations(t *testing.T) {
 	}
 }
 
-func TestABrokenEndpointIsPassedOverUntilItIsBack(t *testing.T) {
+func TestFailedEndpointIsSkippedUntilItRecovers(t *testing.T) {
 	nodes := []*fakeNode{startNode(t, func(*fakeNode) {}), startNode(t, func(*fakeNode) {})}
 	c := dialNodes(t, nodes)
 	nodes[0].server.Stop()
-	waitUntil(t, "the break is noticed", func() bool { return !c.endpoints.all[0].usable() })
+	waitUntil(t, "the client notices the disconnect", func() bool { return !c.endpoints.all[0].usable() })
 	for range 10 {
 		if _, err := c.Get(t.Context(), "", "k"); err != nil {
 			t.Fatal(err)
@@ -52,30 +52,30 @@ func TestABrokenEndpointIsPassedOverUntilItIsBack(t *testing.T) {
 	}
 
 	nodes[0].listen(t, nodes[0].address)
-	waitUntil(t, "connected again", c.endpoints.all[0].usable)
+	waitUntil(t, "the client reconnects", c.endpoints.all[0].usable)
 	for range 10 {
 		if _, err := c.Get(t.Context(), "", "k"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if got := len(requests[*kindredv1.GetRequest](nodes[0])); got != 5 {
-		t.Errorf("the node that is back got %d of 10 requests, want 5", got)
+		t.Errorf("the restarted node got %d of 10 requests, want 5", got)
 	}
 }
 
-func TestNewClientRefuses(t *testing.T) {
+func TestNewClientRejectsInvalidArguments(t *testing.T) {
 	tests := map[string]func() (*Client, error){
-		"no endpoints":             func() (*Client, error) { return NewClient(nil) },
-		"no timeout":               func() (*Client, error) { return NewClient([]string{"h:1"}, WithTimeout(0)) },
-		"no attempts":              func() (*Client, error) { return NewClient([]string{"h:1"}, WithAttempts(0)) },
-		"no update attempts":       func() (*Client, error) { return NewClient([]string{"h:1"}, WithUpdateAttempts(0)) },
-		"a token in plain text":    func() (*Client, error) { return NewClient([]string{"h:1"}, WithToken("secret")) },
-		"an endpoint with a space": func() (*Client, error) { return NewClient([]string{"dns://%zz/h"}) },
+		"no endpoints":         func() (*Client, error) { return NewClient(nil) },
+		"zero timeout":         func() (*Client, error) { return NewClient([]string{"h:1"}, WithTimeout(0)) },
+		"zero attempts":        func() (*Client, error) { return NewClient([]string{"h:1"}, WithAttempts(0)) },
+		"zero update attempts": func() (*Client, error) { return NewClient([]string{"h:1"}, WithUpdateAttempts(0)) },
+		"token without TLS":    func() (*Client, error) { return NewClient([]string{"h:1"}, WithToken("secret")) },
+		"malformed endpoint":   func() (*Client, error) { return NewClient([]string{"dns://%zz/h"}) },
 	}
 	for name, open := range tests {
 		if c, err := open(); err == nil {
 			c.Close()
-			t.Errorf("%s: accepted", name)
+			t.Errorf("%s: got no error", name)
 		}
 	}
 }

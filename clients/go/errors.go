@@ -13,72 +13,74 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// Reasons to match with [errors.Is]. What to do about each is in docs/reference/errors.md of Kindred.
+// Failure reasons to match with [errors.Is]. docs/reference/errors.md in the Kindred repository explains how to handle
+// each one.
 var (
-	// ErrNotEnoughReplicas: too few replicas are up for the level. Nothing was written.
+	// ErrNotEnoughReplicas means that too few replicas are up for the consistency level. Nothing was written.
 	ErrNotEnoughReplicas error = reasonError(ReasonNotEnoughReplicas)
-	// ErrQuorumTimeout: the replicas were asked, and too few answered in time.
+	// ErrQuorumTimeout means that too few replicas responded in time.
 	ErrQuorumTimeout error = reasonError(ReasonQuorumTimeout)
-	// ErrReplicaFailure: so many replicas failed that the level cannot be met.
+	// ErrReplicaFailure means that too many replicas failed to meet the consistency level.
 	ErrReplicaFailure error = reasonError(ReasonReplicaFailure)
-	// ErrContextNotReached: no replica that answered has what the context says that you saw.
+	// ErrContextNotReached means that no responding replica has the versions that the causal context covers.
 	ErrContextNotReached error = reasonError(ReasonContextNotReached)
-	// ErrContextInvalid: a causal context is damaged, or of another key or cluster.
+	// ErrContextInvalid means that a causal context is corrupt, or belongs to another key or cluster.
 	ErrContextInvalid error = reasonError(ReasonContextInvalid)
-	// ErrConflict: the key holds several versions, and one was asked for. A [*ConflictError] matches it too.
+	// ErrConflict means that the key has siblings, but the call requires a single version. A [*ConflictError] also
+	// matches it.
 	ErrConflict error = reasonError(ReasonConflict)
-	// ErrTooManySiblings: the key holds as many versions as its bucket allows.
+	// ErrTooManySiblings means that the key has reached its bucket's limit on versions.
 	ErrTooManySiblings error = reasonError(ReasonTooManySiblings)
-	// ErrTypeMismatch: the key holds a value that merges by itself, and the call was for one that was put; or the
-	// reverse.
+	// ErrTypeMismatch means that the key holds a CRDT and the call expected a plain value, or vice versa.
 	ErrTypeMismatch error = reasonError(ReasonTypeMismatch)
-	// ErrRequestIDReused: the request id was used before, for another write.
+	// ErrRequestIDReused means that the request ID was already used for a different write.
 	ErrRequestIDReused error = reasonError(ReasonRequestIDReused)
-	// ErrTooLarge: something exceeds its limit, which [ErrorDetail.Field] names.
+	// ErrTooLarge means that a field exceeds its size limit. [ErrorDetail.Field] names the field.
 	ErrTooLarge error = reasonError(ReasonTooLarge)
-	// ErrNodeOverloaded: the node has as much work as it takes.
+	// ErrNodeOverloaded means that the node is at capacity.
 	ErrNodeOverloaded error = reasonError(ReasonNodeOverloaded)
-	// ErrDiskFull: the disk of the node is full.
+	// ErrDiskFull means that the node's disk is full.
 	ErrDiskFull error = reasonError(ReasonDiskFull)
-	// ErrKeyExists: the write was to be refused if the key has a value, and it has.
+	// ErrKeyExists means that the write required the key to be absent, but it has a value.
 	ErrKeyExists error = reasonError(ReasonKeyExists)
-	// ErrInvalidRequest: an argument is not allowed; [ErrorDetail.Field] names it.
+	// ErrInvalidRequest means that an argument is invalid. [ErrorDetail.Field] names the argument.
 	ErrInvalidRequest error = reasonError(ReasonInvalidRequest)
-	// ErrBucketUnknown: the cluster has no bucket of this name.
+	// ErrBucketUnknown means that the bucket does not exist.
 	ErrBucketUnknown error = reasonError(ReasonBucketUnknown)
-	// ErrNotReady: not all members run the release that the request needs.
+	// ErrNotReady means that some members don't yet run the release that the request requires.
 	ErrNotReady error = reasonError(ReasonNotReady)
-	// ErrResumeInvalid: a resume token is damaged, or of other keys or another cluster. Begin again without one.
+	// ErrResumeInvalid means that a resume token is corrupt, or belongs to another key range or cluster. Start over
+	// without a token.
 	ErrResumeInvalid error = reasonError(ReasonResumeInvalid)
-	// ErrNodeDraining: the node is shutting down.
+	// ErrNodeDraining means that the node is shutting down.
 	ErrNodeDraining error = reasonError(ReasonNodeDraining)
-	// ErrStorageFailed: a disk of the node failed, or what it holds is damaged.
+	// ErrStorageFailed means that the node's disk failed or its data is corrupt.
 	ErrStorageFailed error = reasonError(ReasonStorageFailed)
-	// ErrContention: so many writes of the key raced that this one was not decided in time.
+	// ErrContention means that the write was not decided in time because of concurrent writes to the key.
 	ErrContention error = reasonError(ReasonContention)
-	// ErrRequestForgotten: the write was sent again too late to know whether the first attempt was applied.
+	// ErrRequestForgotten means that the write was retried too late to determine whether the first attempt was applied.
 	ErrRequestForgotten error = reasonError(ReasonRequestForgotten)
-	// ErrWriterExpired: an exact counter does not know this client any more.
+	// ErrWriterExpired means that an exact counter has expired its state for this client.
 	ErrWriterExpired error = reasonError(ReasonWriterExpired)
 )
 
 var (
-	// ErrOutcomeUnknown matches every failed write that may nevertheless have been applied, or yet be.
+	// ErrOutcomeUnknown matches any failed write that may have been applied, or may still be applied later.
 	ErrOutcomeUnknown = errors.New("kindred: the outcome of the write is unknown")
-	// ErrClosed matches what fails because the [Client] or [Pipeline] has been closed.
+	// ErrClosed matches operations that failed because the [Client] or [Pipeline] was closed.
 	ErrClosed = errors.New("kindred: closed")
 )
 
-// A reasonError is a reason to match with errors.Is. Calls return an *Error.
+// A reasonError is a sentinel for errors.Is. Calls never return it directly; they return an *Error.
 type reasonError Reason
 
 func (e reasonError) Error() string { return "kindred: " + Reason(e).String() }
 
-// Reason says why a call failed, where the gRPC code says what class of failure it is.
+// Reason is the specific cause of a failure. The gRPC code gives only the general class.
 type Reason int32
 
 const (
-	// ReasonUnspecified is no reason, or one of a later version of the server: go by the code.
+	// ReasonUnspecified means that the reason is missing or comes from a newer server. Use the gRPC code instead.
 	ReasonUnspecified       = Reason(kindredv1.ErrorReason_ERROR_REASON_UNSPECIFIED)
 	ReasonNotEnoughReplicas = Reason(kindredv1.ErrorReason_ERROR_REASON_NOT_ENOUGH_REPLICAS)
 	ReasonQuorumTimeout     = Reason(kindredv1.ErrorReason_ERROR_REASON_QUORUM_TIMEOUT)
@@ -110,7 +112,7 @@ func (r Reason) String() string {
 	return enumName("ERROR_REASON_", kindredv1.ErrorReason(r))
 }
 
-// transient tells reasons that may be gone on another node, or a moment later.
+// transient reports whether a retry may succeed on another node or after a short delay.
 func (r Reason) transient() bool {
 	switch r {
 	case ReasonNotEnoughReplicas, ReasonQuorumTimeout, ReasonReplicaFailure, ReasonContextNotReached,
@@ -121,16 +123,16 @@ func (r Reason) transient() bool {
 	return false
 }
 
-// Outcome says what a failure means for the write that was asked for.
+// Outcome indicates whether a failed write was applied.
 type Outcome int32
 
 const (
-	// OutcomeNone: the call was not a write.
+	// OutcomeNone means that the call was not a write.
 	OutcomeNone = Outcome(kindredv1.WriteOutcome_WRITE_OUTCOME_UNSPECIFIED)
-	// OutcomeNotApplied: the write did not happen, and will never become visible.
+	// OutcomeNotApplied means that the write was not applied and will never become visible.
 	OutcomeNotApplied = Outcome(kindredv1.WriteOutcome_WRITE_OUTCOME_NOT_APPLIED)
-	// OutcomeUnknown: some replica may hold the write, and it may become visible later. Send it again with the
-	// same request id, or ask [Client.WriteOutcome].
+	// OutcomeUnknown means that a replica may hold the write, so it may become visible later. Retry it with the same
+	// request ID, or call [Client.WriteOutcome].
 	OutcomeUnknown = Outcome(kindredv1.WriteOutcome_WRITE_OUTCOME_UNKNOWN)
 )
 
@@ -142,60 +144,61 @@ func (o Outcome) String() string {
 	return enumName("WRITE_OUTCOME_", kindredv1.WriteOutcome(o))
 }
 
-// An Error is what every operation that fails returns; get at it with [errors.As]. [errors.Is] matches it with
-// its reason (ErrNotEnoughReplicas and so on), with [ErrOutcomeUnknown], and with [context.Canceled] or
-// [context.DeadlineExceeded] if the caller's context ended it. [status.FromError] and [status.Code] understand it.
+// An Error describes a failed operation. Use [errors.As] to extract it. [errors.Is] matches it against its reason (such
+// as [ErrNotEnoughReplicas]), against [ErrOutcomeUnknown], and against [context.Canceled] or [context.DeadlineExceeded]
+// if the caller's context ended the operation. It also works with [status.FromError] and [status.Code].
 type Error struct {
-	// Op is the operation: "get", "put", "delete", ...
+	// Op is the name of the operation, such as "get", "put" or "delete".
 	Op string
 	// Code is the gRPC code of the last attempt.
 	Code codes.Code
-	// Message says what went wrong, in a sentence for people.
+	// Message is a human-readable description of the failure.
 	Message string
-	// Reason is that of Detail; ReasonUnspecified if there is none.
+	// Reason is the cause of the failure, or ReasonUnspecified if Detail is nil.
 	Reason Reason
-	// Outcome is what became of a write, over all attempts. It is never guessed.
+	// Outcome is the outcome of a write across all attempts. The client never guesses it.
 	Outcome Outcome
-	// SafeToRetry tells whether the very same message (with its request id) may be sent again without a second
-	// effect. It does not say that this would help.
+	// SafeToRetry is true if the same request, with the same request ID, can be resent without being applied twice. It
+	// does not imply that a retry will succeed.
 	SafeToRetry bool
-	// RequestID is the one that the write carried: send it again with this one, or ask [Client.WriteOutcome]. Zero if the
-	// call was not a write, or was refused before it had one.
+	// RequestID is the write's request ID. Use it to retry the write or to call [Client.WriteOutcome]. It is zero if
+	// the call was not a write, or was rejected before an ID was assigned.
 	RequestID RequestID
-	// Attempts is how many times the operation was tried. 0: it was not begun.
+	// Attempts is the number of attempts made. It is 0 if the operation never started.
 	Attempts int
-	// Endpoint is the one that the last attempt went to. Empty if there was none.
+	// Endpoint is the address that the last attempt was sent to, or empty if there was no attempt.
 	Endpoint string
-	// Detail is what the server said about the failure. Nil: it said nothing.
+	// Detail holds the details that the server returned, or nil if it returned none.
 	Detail *ErrorDetail
 
 	cause error
 }
 
-// An ErrorDetail is what the server knows about a failure.
+// An ErrorDetail holds the server's details about a failure.
 type ErrorDetail struct {
-	// RetryAfter is how long to wait before trying again. 0: the server does not say.
+	// RetryAfter is how long to wait before retrying, or 0 if the server did not specify a delay.
 	RetryAfter time.Duration
-	// Required is how many replicas the level needs, Alive how many were up, and Answered how many had answered.
+	// Required is the number of replicas that the consistency level requires. Alive is the number that were up, and
+	// Answered is the number that responded.
 	Required, Alive, Answered int
-	// Failures are the replicas that failed.
+	// Failures lists the replicas that failed.
 	Failures []ReplicaFailure
-	// TopologyEpoch is the version of the cluster layout that the coordinator used. 0: does not apply.
+	// TopologyEpoch is the cluster map version that the coordinator used, or 0 if not applicable.
 	TopologyEpoch uint64
-	// Context covers what is stored, with ErrTooManySiblings, ErrConflict, ErrKeyExists and ErrTypeMismatch. With the first
-	// three, a put with it resolves.
+	// Context covers the stored versions. It is set for ErrTooManySiblings, ErrConflict, ErrKeyExists and
+	// ErrTypeMismatch. For the first three, a put with this context resolves the conflict.
 	Context CausalContext
-	// Field is the path of the field that was not accepted, for example "key.key".
+	// Field is the path of the rejected field, such as "key.key".
 	Field string
 }
 
-// A ReplicaFailure is one replica that did not do its part, and why.
+// A ReplicaFailure identifies a replica that failed and gives the reason.
 type ReplicaFailure struct {
 	NodeID string
 	Reason Reason
 }
 
-// Error returns the failure in one line.
+// Error returns a one-line description of the failure.
 func (e *Error) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "kindred: %s: %s", e.Op, e.Code)
@@ -217,10 +220,10 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Unwrap returns what made the client give up, for example [context.Canceled], or nil.
+// Unwrap returns the error that made the client give up, such as [context.Canceled], or nil.
 func (e *Error) Unwrap() error { return e.cause }
 
-// Is matches the reason of the error, and [ErrOutcomeUnknown].
+// Is reports whether target matches the error's reason, or is [ErrOutcomeUnknown] and the outcome is unknown.
 func (e *Error) Is(target error) bool {
 	if target == ErrOutcomeUnknown {
 		return e.Outcome == OutcomeUnknown
@@ -229,36 +232,37 @@ func (e *Error) Is(target error) bool {
 	return ok && Reason(reason) == e.Reason
 }
 
-// GRPCStatus lets [status.FromError] understand the error. It has no details: those are in Detail.
+// GRPCStatus returns the status for [status.FromError]. The status has no details; use Detail instead.
 func (e *Error) GRPCStatus() *status.Status { return status.New(e.Code, e.Message) }
 
-// A ConflictError is returned by [Client.Update] when siblings are left that it cannot resolve. [errors.Is] matches
-// it with [ErrConflict].
+// A ConflictError is returned by [Client.Update] when it cannot resolve a key's siblings. [errors.Is] matches it
+// against [ErrConflict].
 type ConflictError struct {
 	Key Key
-	// Versions are the siblings, as they were read last. None: they could not be read after the last write.
+	// Versions holds the siblings from the last read. It is empty if they could not be read after the last write.
 	Versions []Version
-	// Context covers them, and what was written if Applied: a put with it resolves.
+	// Context covers Versions and, if Applied is true, the update's write. A put with this context resolves the
+	// conflict.
 	Context CausalContext
-	// Applied tells whether the update itself was written. Then only the siblings are left to resolve.
+	// Applied is true if the update was written, so that only the siblings remain to be resolved.
 	Applied bool
 
 	cause error
 }
 
-// Error returns the failure in one line.
+// Error returns a one-line description of the failure.
 func (e *ConflictError) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "kindred: update of %q in bucket %q: ", e.Key.Key, e.Key.normal().Bucket)
 	if len(e.Versions) > 0 {
-		fmt.Fprintf(&b, "%d versions raced", len(e.Versions))
+		fmt.Fprintf(&b, "%d concurrent versions", len(e.Versions))
 	} else {
-		b.WriteString("writes raced")
+		b.WriteString("concurrent writes")
 	}
 	if e.Applied {
-		b.WriteString(", the update is one of them")
+		b.WriteString(", including this update")
 	} else {
-		b.WriteString(", nothing was written")
+		b.WriteString("; nothing was written")
 	}
 	if e.cause != nil {
 		fmt.Fprintf(&b, ": %v", e.cause)
@@ -266,28 +270,28 @@ func (e *ConflictError) Error() string {
 	return b.String()
 }
 
-// Unwrap returns why the siblings could not be resolved, or nil if there is no [Resolver].
+// Unwrap returns the error that prevented resolving the siblings, or nil if there is no [Resolver].
 func (e *ConflictError) Unwrap() error { return e.cause }
 
-// Is matches [ErrConflict].
+// Is reports whether target is [ErrConflict].
 func (e *ConflictError) Is(target error) bool { return target == ErrConflict }
 
-// failure describes one attempt that did not succeed.
+// A failure describes one failed attempt.
 type failure struct {
 	code    codes.Code
 	message string
 	detail  *kindredv1.ErrorDetail
-	// sent is false only if nothing of the attempt can have reached a server.
+	// sent is false only if the request definitely did not reach a server.
 	sent bool
-	// noConnection is nil if there was one, or if it is not known why there was none.
+	// noConnection explains why the connection failed. It is nil if the client connected or the cause is unknown.
 	noConnection *noConnection
-	// ofStream: a pipeline's stream ended. Why need not have to do with each of the operations that it leaves.
+	// ofStream is true if a pipeline's stream ended. The cause may be unrelated to this particular operation.
 	ofStream bool
-	// tokenExpired: a stream outlived the token that it was opened with.
+	// tokenExpired is true if the stream's access token expired while the stream was open.
 	tokenExpired bool
 }
 
-// failureOf reads a gRPC error.
+// failureOf converts a gRPC error to a failure.
 func failureOf(err error, sent bool) failure {
 	st := status.Convert(err)
 	f := failure{code: st.Code(), message: st.Message(), sent: sent}
@@ -302,25 +306,25 @@ func failureOf(err error, sent bool) failure {
 	return f
 }
 
-// failureOfItem reads the status of one item of a batch or a pipeline.
+// failureOfItem converts the status of a batch or pipeline item to a failure.
 func failureOfItem(s *kindredv1.ItemStatus) failure {
 	return failure{code: codes.Code(s.GetCode()), message: s.GetMessage(), detail: s.GetDetail(), sent: true}
 }
 
-// outcome says what became of this attempt of a write.
+// outcome returns the write outcome of this attempt alone.
 func (f failure) outcome() Outcome {
 	switch {
 	case f.detail.GetWriteOutcome() != kindredv1.WriteOutcome_WRITE_OUTCOME_UNSPECIFIED:
 		return Outcome(f.detail.GetWriteOutcome())
 	case f.sent:
-		// Also for UNAVAILABLE: a gRPC library makes that by itself when a connection breaks.
+		// This includes UNAVAILABLE, which gRPC itself generates when a connection breaks.
 		return OutcomeUnknown
 	default:
 		return OutcomeNotApplied
 	}
 }
 
-// worthRetrying tells whether another attempt is harmless and may succeed. ended is whether the caller is gone.
+// worthRetrying reports whether a retry is safe and may succeed. ended is true if the caller has given up.
 func (f failure) worthRetrying(ended bool) bool {
 	if ended {
 		return false
@@ -331,15 +335,15 @@ func (f failure) worthRetrying(ended bool) bool {
 	if f.detail != nil {
 		reason := f.detail.GetReason()
 		if _, known := kindredv1.ErrorReason_name[int32(reason)]; !known || Reason(reason) == ReasonUnspecified {
-			// The reason is missing, or newer than this client, so the code decides.
+			// The reason is missing or newer than this client, so fall back to the code.
 			return f.detail.GetSafeToRetry() && f.code == codes.Unavailable
 		}
 		return f.detail.GetSafeToRetry() && Reason(reason).transient()
 	}
 	switch f.code {
 	case codes.Unavailable, codes.Canceled, codes.Internal, codes.Unknown:
-		// None of these is Kindred's: it always says why. So a connection broke, or something between reset the
-		// stream. Reads may be repeated, and so may writes, since every one has a request id.
+		// Kindred always attaches details, so either the connection broke or a proxy reset the stream. Reads are safe
+		// to retry, and so are writes because each has a request ID.
 		return true
 	}
 	return false
@@ -373,7 +377,7 @@ func detailFromProto(d *kindredv1.ErrorDetail) *ErrorDetail {
 	return detail
 }
 
-// notBegun is the error of an operation that was given up before its first attempt.
+// notBegun returns the error for an operation that was abandoned before its first attempt.
 func notBegun(op operation, code codes.Code, cause error) *Error {
 	e := &Error{Op: op.name, Code: code, Message: cause.Error(), SafeToRetry: true, RequestID: op.requestID, cause: cause}
 	if op.write {
@@ -382,26 +386,26 @@ func notBegun(op operation, code codes.Code, cause error) *Error {
 	return e
 }
 
-// tooLarge is the error of an operation that no message can hold.
+// tooLarge returns the error for an operation that does not fit in a message.
 func tooLarge(op operation, field string, bytes, limit int) *Error {
-	e := invalidArgument(op, field, fmt.Sprintf("the operation has %d bytes, and may have %d", bytes, limit))
+	e := invalidArgument(op, field, fmt.Sprintf("the operation is %d bytes, but the limit is %d", bytes, limit))
 	e.Reason = ReasonTooLarge
 	return e
 }
 
-// invalidArgument is the error of an operation that the client itself refuses.
+// invalidArgument returns the error for an operation that fails client-side validation.
 func invalidArgument(op operation, field, message string) *Error {
 	return refusal(op, codes.InvalidArgument, ReasonInvalidRequest, field+": "+message, &ErrorDetail{Field: field})
 }
 
-// refusal is the error of an operation that wrote nothing, told as a node tells it.
+// refusal returns the error for an operation that wrote nothing, in the same form that a node would use.
 func refusal(op operation, code codes.Code, reason Reason, message string, detail *ErrorDetail) *Error {
 	e := notBegun(op, code, errors.New(message))
 	e.Reason, e.Detail, e.cause = reason, detail, nil
 	return e
 }
 
-// codeOf is the gRPC code for the end of a context.
+// codeOf returns the gRPC code for a context error.
 func codeOf(err error) codes.Code {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return codes.DeadlineExceeded

@@ -14,7 +14,7 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-func TestErrorsTellWhatTheServerSaid(t *testing.T) {
+func TestErrorIncludesServerDetails(t *testing.T) {
 	detail := &kindredv1.ErrorDetail{
 		Reason:       kindredv1.ErrorReason_ERROR_REASON_REPLICA_FAILURE,
 		WriteOutcome: kindredv1.WriteOutcome_WRITE_OUTCOME_UNKNOWN,
@@ -29,7 +29,7 @@ func TestErrorsTellWhatTheServerSaid(t *testing.T) {
 	err = fmt.Errorf("wrapped: %w", err)
 
 	e := asError(t, err)
-	if e.Op != "put" || e.Code != codes.Aborted || e.Message != "as the test says" || e.Reason != ReasonReplicaFailure ||
+	if e.Op != "put" || e.Code != codes.Aborted || e.Message != "injected failure" || e.Reason != ReasonReplicaFailure ||
 		e.Outcome != OutcomeUnknown || e.SafeToRetry || e.Attempts != 1 || e.Endpoint != n.address {
 		t.Errorf("got %+v", e)
 	}
@@ -43,18 +43,18 @@ func TestErrorsTellWhatTheServerSaid(t *testing.T) {
 	}
 	for _, target := range []error{ErrReplicaFailure, ErrOutcomeUnknown} {
 		if !errors.Is(err, target) {
-			t.Errorf("%v is not %v", err, target)
+			t.Errorf("%v should match %v", err, target)
 		}
 	}
 	for _, target := range []error{ErrQuorumTimeout, ErrClosed, context.Canceled} {
 		if errors.Is(err, target) {
-			t.Errorf("%v is %v", err, target)
+			t.Errorf("%v should not match %v", err, target)
 		}
 	}
 	if got := status.Code(err); got != codes.Aborted {
-		t.Errorf("status.Code says %v", got)
+		t.Errorf("status.Code returned %v", got)
 	}
-	want := "wrapped: kindred: put: Aborted (REPLICA_FAILURE): as the test says; may have been applied"
+	want := "wrapped: kindred: put: Aborted (REPLICA_FAILURE): injected failure; may have been applied"
 	if err.Error() != want {
 		t.Errorf("got  %q\nwant %q", err, want)
 	}
@@ -71,7 +71,7 @@ func TestReadsHaveNoOutcome(t *testing.T) {
 	}
 }
 
-func TestNames(t *testing.T) {
+func TestEnumNames(t *testing.T) {
 	tests := map[string]fmt.Stringer{
 		"NOT_ENOUGH_REPLICAS": ReasonNotEnoughReplicas,
 		"UNSPECIFIED":         BucketConsistency,
@@ -92,7 +92,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-func TestCausalContextTravelsAsText(t *testing.T) {
+func TestCausalContextTextRoundTrip(t *testing.T) {
 	text, err := NewCausalContext([]byte{0, 255}).MarshalText()
 	if err != nil {
 		t.Fatal(err)
@@ -105,6 +105,6 @@ func TestCausalContextTravelsAsText(t *testing.T) {
 		t.Errorf("got %x", got)
 	}
 	if err := back.UnmarshalText([]byte("not base64")); err == nil {
-		t.Error("accepted what is no base64")
+		t.Error("accepted invalid base64")
 	}
 }

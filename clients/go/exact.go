@@ -7,27 +7,27 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// WithExactCount has a [Counter] count everything once, however often the client has to send it. It is for buckets with
-// conflict_policy linearizable. Other types ignore it.
+// WithExactCount makes a [Counter] count each addition exactly once, no matter how often the client resends it. It
+// requires a bucket with conflict_policy linearizable. Other data types ignore it.
 //
-// When [Counter.Add] fails with [OutcomeUnknown] or [OutcomeNotApplied], what it was to add does not count once a later Add
-// has succeeded. Only after [ErrWriterExpired] may earlier additions with OutcomeUnknown count.
+// If [Counter.Add] fails with [OutcomeUnknown] or [OutcomeNotApplied], its amount is excluded from the count once a
+// later Add succeeds. The exception is [ErrWriterExpired], after which earlier additions with OutcomeUnknown may remain
+// counted.
 func WithExactCount() DataTypeOption {
 	return dataTypeOption(func(f *field) { f.exact = true })
 }
 
-// A row is what the counter in the store knows of a [Counter] that is exact.
+// A row mirrors the entry that the stored counter keeps for one exact [Counter].
 type row struct {
 	writerID []byte
 	sequence uint64
-	// total is all that was counted for certain.
+	// total is the sum of all confirmed additions.
 	total int64
-	// unsettled tells whether more may have been counted, by a call that failed. The next one that succeeds leaves its part
-	// out.
+	// unsettled is true if a failed call may have added more than total. The next successful call removes that excess.
 	unsettled bool
 }
 
-// leaveOut has the next call take back what was counted for those who did not wait for the answer.
+// leaveOut makes the next call subtract n, the amount counted for callers that stopped waiting.
 func (r *row) leaveOut(n int64) {
 	if n != 0 && fits(r.total, -n) {
 		r.total -= n
@@ -35,12 +35,12 @@ func (r *row) leaveOut(n int64) {
 	}
 }
 
-// addTotal adds n by a running total: all that this counter has added so far. There is one call at a time.
+// addTotal adds n by sending the running total of all this Counter's additions. Only one call runs at a time.
 func (c *Counter) addTotal(ctx context.Context, n int64) (*kindredv1.MergedValue, error) {
 	isNew := false
 	for {
 		if c.row != nil && !c.row.unsettled && !fits(c.row.total, n) {
-			c.row = nil // A total has 64 bits, so another row goes on.
+			c.row = nil // The total would overflow 64 bits, so start a new row.
 		}
 		if c.row == nil {
 			first, err := c.field.change(ctx, totalChange(&kindredv1.RunningTotal{}))
@@ -51,7 +51,7 @@ func (c *Counter) addTotal(ctx context.Context, n int64) (*kindredv1.MergedValue
 		}
 		added := n
 		if !fits(c.row.total, n) {
-			added = 0 // First, because another row could not leave out what may have been counted in this one.
+			added = 0 // Reconcile this row first, because a new row can't remove its unconfirmed additions.
 		}
 		c.row.sequence++
 		total := c.row.total + added
@@ -72,7 +72,7 @@ func (c *Counter) addTotal(ctx context.Context, n int64) (*kindredv1.MergedValue
 		if !errors.Is(err, ErrWriterExpired) {
 			return nil, err
 		}
-		// A new row could not leave out what may have been counted, so the caller has to hear of it.
+		// A new row can't remove the old row's unconfirmed additions, so the caller must see the error.
 		unsettled := c.row.unsettled
 		c.row = nil
 		if isNew || unsettled {
@@ -86,5 +86,5 @@ func totalChange(total *kindredv1.RunningTotal) *kindredv1.Change {
 	return &kindredv1.Change{Change: &kindredv1.Change_RunningTotal{RunningTotal: total}}
 }
 
-// fits tells whether the sum of both has 64 bits.
+// fits reports whether a+b fits in an int64.
 func fits(a, b int64) bool { return (a+b > a) == (b > 0) }

@@ -12,7 +12,7 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-func TestAnExactCounterTellsWhenWhatHasFailedMayCount(t *testing.T) {
+func TestExactCounterReportsWriterExpiryAfterUnknownOutcome(t *testing.T) {
 	type response = *kindredv1.UpdateResponse
 	begun := says(&kindredv1.UpdateResponse{WriterId: []byte("w")})
 	counted := func(n int64) func() (response, error) {
@@ -33,7 +33,7 @@ func TestAnExactCounterTellsWhenWhatHasFailedMayCount(t *testing.T) {
 		{5, 0, ErrOutcomeUnknown},
 		{2, 0, ErrWriterExpired},
 		{3, 3, nil},
-		{4, 4, nil}, // Nothing is uncertain now, so it begins anew by itself.
+		{4, 4, nil}, // No outcome is unknown, so the counter starts a new row automatically.
 	} {
 		if got, err := visits.Add(t.Context(), step.amount); got != step.want || !errors.Is(err, step.err) {
 			t.Errorf("adding %d: got %d, %v, want %d, %v", step.amount, got, err, step.want, step.err)
@@ -48,7 +48,7 @@ func TestAnExactCounterTellsWhenWhatHasFailedMayCount(t *testing.T) {
 	}
 }
 
-// adding answers updates with their running total, or as script says for the call of that number.
+// adding configures a node to respond to each update with its running total, unless script overrides that call.
 func adding(script map[int]func() error) func(*fakeNode) {
 	return func(n *fakeNode) {
 		n.onUpdate = func(_ context.Context, r *kindredv1.UpdateRequest) (*kindredv1.UpdateResponse, error) {
@@ -73,7 +73,7 @@ func sentTotals(n *fakeNode) []int64 {
 	return totals
 }
 
-func TestAnExactCounterTakesBackWhatWasGivenUp(t *testing.T) {
+func TestExactCounterWithdrawsAbandonedAdditions(t *testing.T) {
 	arrived, release := make(chan struct{}), make(chan struct{})
 	hold := func() error {
 		arrived <- struct{}{}
@@ -95,7 +95,7 @@ func TestAnExactCounterTakesBackWhatWasGivenUp(t *testing.T) {
 		return ended
 	}
 	wait := func(amount int64) {
-		waitUntil(t, "it waits for the next call", func() bool {
+		waitUntil(t, "the addition is queued", func() bool {
 			visits.mu.Lock()
 			defer visits.mu.Unlock()
 			return len(visits.waiting) == 1 && visits.waiting[0].amount == amount
@@ -127,7 +127,7 @@ func TestAnExactCounterTakesBackWhatWasGivenUp(t *testing.T) {
 	}
 }
 
-func TestAnExactCounterThatIsFullLeavesOutWhatHasFailedBeforeItBeginsAnew(t *testing.T) {
+func TestExactCounterDropsFailedAdditionsBeforeOverflow(t *testing.T) {
 	open := unknown(ReasonContention)
 	open.SafeToRetry = false
 	lost := func() error { return failing(codes.Aborted, open) }

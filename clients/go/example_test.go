@@ -31,14 +31,14 @@ func Example() {
 	case *kindred.Found:
 		fmt.Printf("%s, %s\n", r.Value.Data, r.Value.ContentType)
 	case *kindred.Conflict:
-		fmt.Println(len(r.Versions), "writes raced")
+		fmt.Println(len(r.Versions), "concurrent versions")
 	case *kindred.Absent:
-		fmt.Println("nothing")
+		fmt.Println("not found")
 	}
 	// Output: hello, text/plain
 }
 
-// Two writers who have both seen "milk" race. The next reader merges what they wrote.
+// Two writers that have both seen "milk" write concurrently. The next reader merges their versions.
 func ExampleClient_Get_conflict() {
 	client, err := kindred.NewClient(endpoints)
 	if err != nil {
@@ -73,7 +73,7 @@ func ExampleClient_Get_conflict() {
 }
 
 func ExampleClient_Update() {
-	// Values of this bucket are JSON arrays used as sets, and siblings are merged into their union.
+	// Values in this bucket are JSON arrays used as sets, and siblings merge into their union.
 	client, err := kindred.NewClient(endpoints, kindred.WithResolver("default", kindred.UnionOf[string]()))
 	if err != nil {
 		log.Fatal(err)
@@ -81,7 +81,7 @@ func ExampleClient_Update() {
 	defer client.Close()
 	ctx := context.Background()
 
-	// Two writes that raced.
+	// Simulate two concurrent writes.
 	for _, set := range []string{`["milk","eggs"]`, `["milk","bread"]`} {
 		value := kindred.Value{Data: []byte(set)}
 		if _, err := client.Put(ctx, "default", "example/cart", value, kindred.WithBlindWrite(kindred.AddSibling)); err != nil {
@@ -102,7 +102,7 @@ func ExampleClient_Update() {
 	// after:  ["bread","butter","milk"]
 }
 
-// Of all who put a name that nobody has, one succeeds. Needs a linearizable bucket.
+// When several clients try to claim the same name, only one succeeds. This example requires a linearizable bucket.
 func ExampleClient_PutIfAbsent() {
 	client, err := kindred.NewClient(endpoints)
 	if err != nil {
@@ -122,25 +122,25 @@ func ExampleClient_PutIfAbsent() {
 		if taken.Applied {
 			fmt.Println(person, "is captain")
 		} else if found, ok := taken.Current.(*kindred.Found); ok {
-			fmt.Printf("%s is late: %s\n", person, found.Value.Data)
+			fmt.Printf("%s is too late: %s is captain\n", person, found.Value.Data)
 		}
 	}
 
-	// This fails if anybody has written since the answer with that revision.
+	// The write is applied only if the key has not been written since that revision.
 	ben := kindred.Value{Data: []byte("Ben")}
 	passed, err := client.CompareAndSet(ctx, "locks", "name/captain", kindred.IfRevision(revision), ben)
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("passed on:", passed.Applied)
+	fmt.Println("transferred:", passed.Applied)
 	// Output:
 	// Ann is captain
-	// Ben is late: Ann
-	// passed on: true
+	// Ben is too late: Ann is captain
+	// transferred: true
 }
 
-// A lock frees itself 10 s after its holder is gone. A leader holds one for as long as it leads. Needs a linearizable
-// bucket.
+// A leader can hold a lock for as long as it leads. If it crashes, the lock expires after 10 seconds. This example
+// requires a linearizable bucket.
 func ExampleClient_Lock() {
 	client, err := kindred.NewClient(endpoints)
 	if err != nil {
@@ -156,19 +156,19 @@ func ExampleClient_Lock() {
 	ctx, cancel := lock.Context(context.Background())
 	defer cancel()
 
-	// Give the token to whatever the work writes to, which refuses one smaller than it has seen.
+	// Send the fencing token to the protected resource, which rejects any token smaller than one it has seen.
 	work := func(ctx context.Context, token uint64) error {
-		fmt.Println("working, with a token:", token > 0)
+		fmt.Println("working with a token:", token > 0)
 		return ctx.Err()
 	}
 	if err := work(ctx, lock.Token()); err != nil {
 		log.Fatal(err)
 	}
-	// Output: working, with a token: true
+	// Output: working with a token: true
 }
 
 func ExampleClient_Counter() {
-	// The first of these changes in a new cluster takes some seconds.
+	// The first CRDT update in a new cluster takes a few seconds.
 	client, err := kindred.NewClient(endpoints, kindred.WithTimeout(10*time.Second))
 	if err != nil {
 		log.Fatal(err)
@@ -191,7 +191,7 @@ func ExampleClient_Counter() {
 }
 
 func ExampleClient_Set() {
-	// The first of these changes in a new cluster takes some seconds.
+	// The first CRDT update in a new cluster takes a few seconds.
 	client, err := kindred.NewClient(endpoints, kindred.WithTimeout(10*time.Second))
 	if err != nil {
 		log.Fatal(err)
@@ -221,7 +221,7 @@ func ExampleSession() {
 		if _, err := session.Put(ctx, "default", "example/profile", value, kindred.WithConsistency(kindred.One)); err != nil {
 			log.Fatal(err)
 		}
-		// One replica answers, any of them; and yet never with less than what was written.
+		// Any one replica may serve the read, but the result is never older than the session's write.
 		result, err := session.Get(ctx, "default", "example/profile", kindred.WithConsistency(kindred.One))
 		if err != nil {
 			log.Fatal(err)
@@ -310,14 +310,14 @@ func ExampleError() {
 	}
 	err = create()
 	if errors.Is(err, kindred.ErrKeyExists) {
-		fmt.Println("exists already")
+		fmt.Println("already exists")
 	}
 	var failed *kindred.Error
 	if errors.As(err, &failed) {
 		fmt.Println(failed.Code, failed.Reason, failed.Outcome)
 	}
 	// Output:
-	// exists already
+	// already exists
 	// FailedPrecondition KEY_EXISTS NOT_APPLIED
 }
 
@@ -334,7 +334,7 @@ func ExampleClient_WriteOutcome() {
 	if err != nil && !errors.Is(err, kindred.ErrOutcomeUnknown) {
 		log.Fatal(err)
 	}
-	// Had the outcome been unknown, any process that knows the id could ask, or send the same put again.
+	// If the outcome is unknown, any process that has the ID can look it up or retry the put.
 	outcome, err := client.WriteOutcome(ctx, "default", "example/order", id)
 	if err != nil {
 		log.Fatal(err)

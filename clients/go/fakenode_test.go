@@ -15,7 +15,7 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A fakeNode is a server on this machine that answers as the test says, and remembers what it was asked.
+// A fakeNode is a local server that returns scripted responses and records its requests.
 type fakeNode struct {
 	kindredv1.UnimplementedKeyValueServiceServer
 	kindredv1.UnimplementedTopologyServiceServer
@@ -25,7 +25,7 @@ type fakeNode struct {
 	server        *grpc.Server
 	serverOptions []grpc.ServerOption
 
-	// Each answers one request of its kind. Nil: an empty answer.
+	// Each handler serves one RPC. A nil handler returns an empty response.
 	onGet        func(context.Context, *kindredv1.GetRequest) (*kindredv1.GetResponse, error)
 	onPut        func(context.Context, *kindredv1.PutRequest) (*kindredv1.PutResponse, error)
 	onDelete     func(context.Context, *kindredv1.DeleteRequest) (*kindredv1.DeleteResponse, error)
@@ -66,7 +66,7 @@ func (n *fakeNode) listen(t testing.TB, address string) {
 	t.Cleanup(server.Stop)
 }
 
-// requests returns what the node was asked, of one kind, in order.
+// requests returns the requests of type T that the node received, in order.
 func requests[T proto.Message](n *fakeNode) []T {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -148,10 +148,10 @@ func (n *fakeNode) GetPlacement(_ context.Context, r *kindredv1.GetPlacementRequ
 	return n.onPlacement(r)
 }
 
-// testTimeout is that of clients in tests which do not wait for it: long, for the sake of busy machines.
+// testTimeout is the client timeout for tests that don't exercise timeouts. It is long to tolerate busy machines.
 const testTimeout = time.Minute
 
-// dialNodes returns a client of nodes, once it is connected to all of them.
+// dialNodes returns a client that is connected to all of the nodes.
 func dialNodes(t testing.TB, nodes []*fakeNode, opts ...Option) *Client {
 	t.Helper()
 	var addresses []string
@@ -174,15 +174,15 @@ func waitUntil(t testing.TB, what string, holds func() bool) {
 	deadline := time.Now().Add(testTimeout)
 	for !holds() {
 		if time.Now().After(deadline) {
-			t.Fatal("not in time:", what)
+			t.Fatal("timed out waiting until:", what)
 		}
 		time.Sleep(time.Millisecond)
 	}
 }
 
-// failing returns a gRPC error with an ErrorDetail, as the server makes them.
+// failing returns a gRPC error with an ErrorDetail, like those that the server returns.
 func failing(code codes.Code, detail *kindredv1.ErrorDetail) error {
-	st, err := status.New(code, "as the test says").WithDetails(detail)
+	st, err := status.New(code, "injected failure").WithDetails(detail)
 	if err != nil {
 		panic(err)
 	}
@@ -238,7 +238,7 @@ func versionOf(counter uint64, data string) *kindredv1.Version {
 	}
 }
 
-// script returns each of the answers once, and then fails the test.
+// script returns a handler that returns each response once, in order. Any further request fails the test.
 func script[Request, Response any](t *testing.T, answers ...func() (Response, error)) func(context.Context, Request) (Response, error) {
 	var mu sync.Mutex
 	next := 0
@@ -247,8 +247,8 @@ func script[Request, Response any](t *testing.T, answers ...func() (Response, er
 		defer mu.Unlock()
 		if next == len(answers) {
 			var none Response
-			t.Error("one request more than expected")
-			return none, status.Error(codes.FailedPrecondition, "the script is over")
+			t.Error("unexpected extra request")
+			return none, status.Error(codes.FailedPrecondition, "no scripted responses left")
 		}
 		next++
 		return answers[next-1]()

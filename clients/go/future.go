@@ -2,7 +2,7 @@ package kindred
 
 import "context"
 
-// A Future is the answer to an operation of a [Pipeline], once it is there. It is safe for use by many goroutines.
+// A Future is the eventual result of a [Pipeline] operation. It is safe for concurrent use.
 type Future[T any] struct {
 	op     operation
 	done   chan struct{}
@@ -10,17 +10,17 @@ type Future[T any] struct {
 	err    error
 }
 
-// Done is closed when the answer is there.
+// Done returns a channel that is closed when the result is available.
 func (f *Future[T]) Done() <-chan struct{} { return f.done }
 
-// Result waits for the answer. It comes, at the latest, when the operation times out.
+// Result blocks until the operation completes or times out, and returns its result.
 func (f *Future[T]) Result() (T, error) {
 	<-f.done
 	return f.result, f.err
 }
 
-// Wait waits for the answer, or until ctx ends. The operation goes on even so: a write that is no longer waited for
-// has an unknown outcome.
+// Wait is like [Future.Result], but returns early if ctx is done. That does not cancel the operation, so an abandoned
+// write has an unknown outcome.
 func (f *Future[T]) Wait(ctx context.Context) (T, error) {
 	select {
 	case <-f.done:
@@ -36,7 +36,7 @@ func (f *Future[T]) Wait(ctx context.Context) (T, error) {
 	return none, e
 }
 
-// resolve sets the answer. It is called once.
+// resolve sets the result. It must be called only once.
 func (f *Future[T]) resolve(result T, err error) {
 	f.result, f.err = result, err
 	close(f.done)

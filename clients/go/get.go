@@ -11,27 +11,29 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A GetResult is the state of one key: [*Found], [*Conflict] or [*Absent], to be told apart by a type switch. Scans and watches
-// also tell of [*Merged]. No other package can add one.
+// A GetResult is the state of one key: [*Found], [*Conflict] or [*Absent]. Use a type switch to distinguish them. Scans
+// and watches can also return [*Merged]. Other packages cannot implement this interface.
 type GetResult interface {
-	// CausalContext covers all that is stored, deletions included. Give it to the next write of the key.
+	// CausalContext returns a context that covers all stored versions, including deletions. Pass it to the next write
+	// of the key.
 	CausalContext() CausalContext
-	// ReadReport says how the answer came about.
+	// ReadReport returns details about how the read was served.
 	ReadReport() ReadReport
 
 	isGetResult()
 }
 
-// Found is a key with one version: the only one, or the one that [PickLatest] chose.
+// Found is a key with a single version, or the version that [PickLatest] chose.
 type Found struct {
 	Version
 	Context CausalContext
 	Report  ReadReport
-	// Revision names this state of the key, and grows with every write. 0: the bucket is not linearizable.
+	// Revision identifies this state of the key and increases with every write. It is 0 if the bucket is not
+	// linearizable.
 	Revision uint64
 }
 
-// Conflict is a key with several versions that raced. Merge them, and put the result with Context; or use
+// Conflict is a key with several concurrent versions. Merge them and put the result with Context, or use
 // [Client.Update].
 type Conflict struct {
 	// Versions are sorted by dot; at least one has a value.
@@ -40,18 +42,19 @@ type Conflict struct {
 	Report   ReadReport
 }
 
-// Absent is a key that was never written, is deleted or has expired. Its Context lets the put that creates it
-// again supersede the deletion, rather than race with it.
+// Absent is a key that was never written, was deleted or has expired. Pass its Context to a put that recreates the key,
+// so that the put supersedes the deletion instead of being concurrent with it.
 type Absent struct {
 	Context CausalContext
 	Report  ReadReport
-	// Revision is as that of [Found]; 0 also if the key was never written.
+	// Revision is the same as [Found.Revision], except that it is also 0 if the key was never written.
 	Revision uint64
 }
 
-// Merged is a key whose value merges by itself, as a scan or a watch tells of it. [Client.Get] fails with [ErrTypeMismatch] there.
+// Merged is a key that holds a CRDT, as returned by a scan or watch. [Client.Get] fails with [ErrTypeMismatch] for such
+// a key.
 type Merged struct {
-	// Value is as the API describes it: Value.GetCount(), for example.
+	// Value is the CRDT's protobuf message. For example, Value.GetCount() returns the value of a counter.
 	Value   *kindredv1.MergedValue
 	Context CausalContext
 }
@@ -59,7 +62,7 @@ type Merged struct {
 // CausalContext returns r.Context.
 func (r *Merged) CausalContext() CausalContext { return r.Context }
 
-// ReadReport returns a report that says nothing.
+// ReadReport returns an empty report.
 func (r *Merged) ReadReport() ReadReport { return ReadReport{} }
 
 // CausalContext returns r.Context.
@@ -85,22 +88,22 @@ func (*Conflict) isGetResult() {}
 func (*Absent) isGetResult()   {}
 func (*Merged) isGetResult()   {}
 
-// A ReadReport says how a read came to its answer.
+// A ReadReport describes how a read was served.
 type ReadReport struct {
-	// Achieved is the level that was met; BucketConsistency if a number of replicas was requested.
+	// Achieved is the consistency level that was met, or BucketConsistency if the read used [WithReplicas].
 	Achieved Consistency
-	// ReplicasAsked were asked, of these ReplicasAnswered had answered, and of these ReplicasAgreed held the state
-	// that was answered already.
+	// ReplicasAsked is the number of replicas contacted. ReplicasAnswered is how many of them responded, and
+	// ReplicasAgreed is how many of those already held the returned state.
 	ReplicasAsked, ReplicasAnswered, ReplicasAgreed int
-	// RepairStarted tells whether replicas that were behind are being brought up to date.
+	// RepairStarted is true if the read started repairing stale replicas.
 	RepairStarted bool
-	// Coordinator is the id of the node that coordinated the read.
+	// Coordinator is the ID of the node that coordinated the read.
 	Coordinator string
-	// TopologyEpoch is the version of the cluster layout that decided which replicas were asked.
+	// TopologyEpoch is the cluster map version that was used to choose the replicas.
 	TopologyEpoch uint64
 }
 
-// Get reads a key. An absent key is no error but [*Absent], and siblings are [*Conflict].
+// Get reads a key. It returns [*Absent] for a missing key and [*Conflict] for a key with siblings. Neither is an error.
 func (c *Client) Get(ctx context.Context, bucket, key string, opts ...ReadOption) (GetResult, error) {
 	return c.get(ctx, Key{bucket, key}, opts)
 }
@@ -122,7 +125,8 @@ func (c *Client) getRequest(key Key, opts []ReadOption) *kindredv1.GetRequest {
 	return &kindredv1.GetRequest{Key: key.proto(), Options: c.readOptions(opts)}
 }
 
-// readOptions returns a message that is not to be changed: without options it is the client's own.
+// readOptions merges opts over the client's defaults. Callers must not modify the result, which is shared if opts is
+// empty.
 func (c *Client) readOptions(opts []ReadOption) *kindredv1.ReadOptions {
 	if len(opts) == 0 {
 		return c.options.read
@@ -137,7 +141,7 @@ func (c *Client) readOptions(opts []ReadOption) *kindredv1.ReadOptions {
 	return o
 }
 
-// stateFromProto is getResultFromProto, also for a value that merges by itself.
+// stateFromProto is like getResultFromProto, but also handles CRDTs.
 func stateFromProto(r *kindredv1.GetResponse) GetResult {
 	for _, version := range r.GetVersions() {
 		if merged := version.GetMerged(); merged != nil {
@@ -179,7 +183,7 @@ func readReportFromProto(r *kindredv1.ReadReport) ReadReport {
 	}
 }
 
-// unary carries out one operation with one of the stub's unary methods.
+// unary executes an operation with one of the stub's unary methods.
 func unary[Request, Response any](
 	ctx context.Context, c *Client, op operation, request *Request,
 	method func(kindredv1.KeyValueServiceClient, context.Context, *Request, ...grpc.CallOption) (*Response, error),
@@ -188,7 +192,7 @@ func unary[Request, Response any](
 	return response, err
 }
 
-// unaryWrite is unary, and tells whether an attempt before the one that was answered may have been applied, too.
+// unaryWrite is like unary, but also reports whether an attempt before the last one may have been applied.
 func unaryWrite[Request, Response any](
 	ctx context.Context, c *Client, op operation, request *Request,
 	method func(kindredv1.KeyValueServiceClient, context.Context, *Request, ...grpc.CallOption) (*Response, error),
@@ -197,7 +201,7 @@ func unaryWrite[Request, Response any](
 		if unknown = a.unknown; unknown {
 			markRetry(request)
 		}
-		// gRPC fills in the peer as soon as the call has a stream, and nothing is sent before that.
+		// gRPC sets the peer as soon as the call has a stream, and sends nothing before that.
 		var to peer.Peer
 		response, err = method(a.endpoint.kv, ctx, request, grpc.Peer(&to))
 		return to.Addr != nil, err
@@ -208,7 +212,8 @@ func unaryWrite[Request, Response any](
 	return response, unknown, nil
 }
 
-// markRetry says of a write that it may have been applied already: a node that has forgotten it must not take it for new.
+// markRetry flags a write as possibly applied already, so that a node that has forgotten its request ID doesn't treat
+// it as new.
 func markRetry(request any) {
 	write, ok := request.(interface {
 		GetOptions() *kindredv1.WriteOptions
@@ -218,12 +223,12 @@ func markRetry(request any) {
 	}
 }
 
-// refusal is that of invalid for a call without a value.
+// refusal is like invalid, for a call without a value.
 func (op operation) refusal() error {
 	return op.invalid(Value{})
 }
 
-// invalid returns an error for what protobuf could not encode, which would otherwise come back as an internal one.
+// invalid returns an error for input that protobuf cannot encode, which would otherwise surface as an internal error.
 func (op operation) invalid(value Value) error {
 	field := ""
 	if !utf8.ValidString(op.key.bucketName()) {

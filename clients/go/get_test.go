@@ -70,7 +70,7 @@ func TestGetResults(t *testing.T) {
 			t.Errorf("%v: got %+v, want %+v", test.state, got, test.want)
 		}
 		if !reflect.DeepEqual(got.CausalContext(), wantContext) || got.ReadReport() != wantReport {
-			t.Errorf("%v: the methods tell something else than the fields", test.state)
+			t.Errorf("%v: the methods disagree with the fields", test.state)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func TestOptionsReachTheServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantValue := &kindredv1.Value{Data: []byte("v"), ContentType: "t", Metadata: map[string]string{"a": "b"}}
-	// With an id of the caller's, it may have been sent before.
+	// A write with a caller-supplied ID may have been sent before.
 	defaults := &kindredv1.WriteOptions{
 		Durability: kindredv1.Durability_DURABILITY_BUFFERED, RequestId: id[:], Retry: proto.Bool(true),
 	}
@@ -172,7 +172,7 @@ func expectRequests[T proto.Message](t *testing.T, got []T, want ...T) {
 	}
 }
 
-func TestEveryWriteHasARequestIDOfItsOwn(t *testing.T) {
+func TestEveryWriteHasUniqueRequestID(t *testing.T) {
 	n := startNode(t, func(*fakeNode) {})
 	c := dialNodes(t, []*fakeNode{n})
 	for range 3 {
@@ -184,16 +184,16 @@ func TestEveryWriteHasARequestIDOfItsOwn(t *testing.T) {
 	for _, r := range requests[*kindredv1.PutRequest](n) {
 		id := r.GetOptions().GetRequestId()
 		if len(id) != 16 {
-			t.Errorf("request id %x has not 16 bytes", id)
+			t.Errorf("request ID %x is not 16 bytes long", id)
 		}
 		ids[string(id)] = true
 	}
 	if len(ids) != 3 {
-		t.Errorf("3 writes had %d ids", len(ids))
+		t.Errorf("3 writes used %d IDs", len(ids))
 	}
 }
 
-func TestWhatCannotBeEncodedIsRefused(t *testing.T) {
+func TestUnencodableInputIsRejected(t *testing.T) {
 	c, err := NewClient([]string{"127.0.0.1:1"})
 	if err != nil {
 		t.Fatal(err)
@@ -217,6 +217,6 @@ func TestWhatCannotBeEncodedIsRefused(t *testing.T) {
 		}
 	}
 	if _, err := ParseRequestID(make([]byte, 15)); !errors.Is(err, ErrInvalidRequest) {
-		t.Errorf("a request id of 15 bytes: got %v", err)
+		t.Errorf("15-byte request ID: got %v", err)
 	}
 }

@@ -12,23 +12,23 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-func TestKeyNamesItsGroup(t *testing.T) {
+func TestKeyParsesGroup(t *testing.T) {
 	for place, want := range map[string]*kindredv1.Key{
 		"b":            {Bucket: "b", Key: []byte("k")},
 		"b/visits/ann": {Bucket: "b", Group: []byte("visits/ann"), GroupKey: []byte("k")},
 		"/g":           {Group: []byte("g"), GroupKey: []byte("k")},
-		"b/":           {Bucket: "b/", Key: []byte("k")}, // The server refuses this name.
+		"b/":           {Bucket: "b/", Key: []byte("k")}, // The server rejects this name.
 	} {
 		if got := (Key{place, "k"}).proto(); !proto.Equal(got, want) || nameOf(got) != "k" {
 			t.Errorf("%q: got %v, want %v", place, got, want)
 		}
 	}
 	if a, b := (Key{"/g", "k"}).normal(), (Key{"default/g", "k"}).normal(); a != b {
-		t.Errorf("%v and %v are two keys", a, b)
+		t.Errorf("%v and %v should be the same key", a, b)
 	}
 }
 
-func TestTokenOfGroup(t *testing.T) {
+func TestGroupToken(t *testing.T) {
 	data, err := os.ReadFile("../../test/golden/key-tokens.json")
 	if err != nil {
 		t.Fatal(err)
@@ -48,11 +48,11 @@ func TestTokenOfGroup(t *testing.T) {
 	}
 }
 
-func TestScanOfGroup(t *testing.T) {
+func TestGroupScan(t *testing.T) {
 	node := startNode(t, func(n *fakeNode) {
 		n.onScan = func(r *kindredv1.ScanRequest, stream scanStream) error {
 			if string(r.GetRange().GetGroup()) != "g" || r.GetRange().GetBucket() != "b" || !r.GetReverse() {
-				t.Errorf("the node was asked for %v", r)
+				t.Errorf("unexpected request %v", r)
 			}
 			row := &kindredv1.ScanRow{Key: &kindredv1.Key{Bucket: "b", Group: []byte("g"), GroupKey: []byte("k")}}
 			return stream.Send(&kindredv1.ScanResponse{Rows: []*kindredv1.ScanRow{row}, Done: true})

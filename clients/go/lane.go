@@ -16,32 +16,31 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// What one message of a pipeline holds at most. The server takes 1,000 operations and 4 MiB; smaller messages keep
-// the answers coming.
+// Limits for one pipeline message. The server accepts 1,000 operations and 4 MiB, but smaller messages keep responses
+// flowing.
 const (
 	groupOperationsMax = 1000
 	groupBytesMax      = 1 << 20
-	// What one operation may have, which then is alone in its message. One that no message can hold would end the
-	// stream, and with it all the others.
+	// operationBytesMax limits a single operation, which is sent alone if it is large. An operation that exceeded the
+	// server's message limit would end the stream and fail every other operation on it.
 	operationBytesMax = 3 << 20
 )
 
-// A lane is one Pipeline stream to one endpoint, from its beginning until it breaks. Then what it has is sent again
-// through other lanes.
+// A lane is one Pipeline stream to one endpoint. When the stream breaks, its operations are retried on other streams.
 type lane struct {
 	pipeline *Pipeline
 	endpoint *endpoint
 	ctx      context.Context
 	cancel   context.CancelFunc
-	// wake has an element when something was queued that the writer has not seen.
+	// wake signals the writer that operations were queued.
 	wake chan struct{}
-	// token is what the stream was opened with, or an earlier one.
+	// token is the access token that the stream was opened with, or an older one.
 	token string
 
 	mu     sync.Mutex
 	ended  bool
 	queue  []*pipelined          // Not sent yet.
-	sent   map[uint64]*pipelined // Without an answer, by id.
+	sent   map[uint64]*pipelined // Awaiting a response, by ID.
 	lastID uint64
 }
 
@@ -57,7 +56,7 @@ func (l *lane) hasEnded() bool {
 	return l.ended
 }
 
-// add queues an operation. False: the lane has ended.
+// add queues an operation. It returns false if the stream has ended.
 func (l *lane) add(op *pipelined) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -72,7 +71,7 @@ func (l *lane) add(op *pipelined) bool {
 	return true
 }
 
-// run opens the stream, and sends what is queued until the stream ends.
+// run opens the stream and sends queued operations until the stream ends.
 func (l *lane) run() {
 	defer l.cancel()
 	l.token = l.pipeline.client.options.currentToken()
@@ -100,18 +99,18 @@ func (l *lane) run() {
 			if !errors.Is(err, io.EOF) {
 				l.cancel()
 			}
-			// EOF means that the stream has ended. Why, receive is told.
+			// EOF means that the stream has ended. receive gets the actual error.
 			<-received
 			return
 		}
 	}
 }
 
-// take removes the next group from the queue. From now on its operations may have been sent.
+// take dequeues the operations for the next message. From this point on, they count as possibly sent.
 func (l *lane) take() []*kindredv1.Operation {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// Not before the lock: what was queued since would get more time than it was given.
+	// Read the clock under the lock. Otherwise an operation queued in between would get too long a timeout.
 	now := time.Now()
 	count, bytes := 0, 0
 	for count < len(l.queue) && count < groupOperationsMax {
@@ -128,7 +127,7 @@ func (l *lane) take() []*kindredv1.Operation {
 		group = append(group, &kindredv1.Operation{
 			Id: l.lastID,
 			Op: op.request.Op,
-			// The server wants more than nothing. What has no time left, the next sweep finds.
+			// The server requires a positive timeout. The next sweep fails any expired operations.
 			Timeout: durationpb.New(max(op.deadline.Sub(now), time.Millisecond)),
 		})
 	}
@@ -158,18 +157,18 @@ func (l *lane) answered(result *kindredv1.OperationResult) {
 	l.mu.Unlock()
 	failed := cmp.Or(result.GetStatus(), mergesByItself(result.GetGet()))
 	switch {
-	case op == nil: // It was given up.
+	case op == nil: // The operation already timed out.
 	case failed.GetCode() == int32(codes.OK):
 		op.resolve(result, nil)
 	case failed.GetCode() == int32(codes.Unauthenticated) && l.pipeline.renewed(l):
-		// The node has done nothing.
-		l.pipeline.failed(op, failure{code: codes.Unavailable, message: "the stream was opened with an earlier token"})
+		// The node did not execute the operation.
+		l.pipeline.failed(op, failure{code: codes.Unavailable, message: "the stream was opened with an outdated access token"})
 	default:
 		l.pipeline.failed(op, failureOfItem(failed))
 	}
 }
 
-// endIfEmpty ends the stream if no operation is left on it, and tells whether it has ended.
+// endIfEmpty ends the stream if it has no operations left, and reports whether it did.
 func (l *lane) endIfEmpty() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -180,7 +179,7 @@ func (l *lane) endIfEmpty() bool {
 	return true
 }
 
-// end closes the lane, and hands on what is left in it.
+// end marks the stream as ended, and retries or fails its remaining operations.
 func (l *lane) end(err error) {
 	l.mu.Lock()
 	l.ended = true
@@ -198,9 +197,9 @@ func (l *lane) end(err error) {
 	}
 }
 
-// expire gives up the operations whose time is over.
+// expire fails the operations whose deadline has passed.
 func (l *lane) expire(now time.Time) {
-	late := failure{code: codes.DeadlineExceeded, message: "no answer in time"}
+	late := failure{code: codes.DeadlineExceeded, message: "timed out waiting for a response"}
 	var queued, sent []*pipelined
 	l.mu.Lock()
 	kept := l.queue[:0]

@@ -2,33 +2,33 @@ package kindred
 
 import kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 
-// Consistency says how many of the N replicas of a key must answer before the client is answered. A read and a
-// write overlap in at least one replica when their numbers add up to more than N, for example Quorum and Quorum.
+// Consistency sets how many of a key's N replicas must respond before an operation completes. A read and a write
+// overlap in at least one replica if their counts add up to more than N, as Quorum and Quorum do.
 type Consistency int32
 
 const (
-	// BucketConsistency is the default of the bucket, QUORUM unless configured otherwise.
+	// BucketConsistency uses the bucket's default level, which is QUORUM unless configured otherwise.
 	BucketConsistency = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_UNSPECIFIED)
-	// Any is for writes only: one replica, or one hint stored durably for a replica that is away.
+	// Any requires one replica, or one durably stored hint for an unavailable replica. It applies only to writes.
 	Any = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_ANY)
-	// One replica.
+	// One requires one replica.
 	One = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_ONE)
-	// Two replicas.
+	// Two requires two replicas.
 	Two = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_TWO)
-	// Three replicas.
+	// Three requires three replicas.
 	Three = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_THREE)
-	// Quorum is a majority. Reads at this level and above repair what was behind before they answer, so that a
-	// later one never goes back.
+	// Quorum requires a majority of the replicas. Reads at this level and above repair stale replicas before they
+	// return, so a later such read never returns an older state.
 	Quorum = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_QUORUM)
-	// All replicas.
+	// All requires every replica.
 	All = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_ALL)
-	// LocalOne is one replica in the data centre of the coordinator.
+	// LocalOne requires one replica in the coordinator's data center.
 	LocalOne = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_LOCAL_ONE)
-	// LocalQuorum is a majority of the replicas in the data centre of the coordinator.
+	// LocalQuorum requires a majority of the replicas in the coordinator's data center.
 	LocalQuorum = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_LOCAL_QUORUM)
-	// EachQuorum is a majority of the replicas in every data centre.
+	// EachQuorum requires a majority of the replicas in every data center.
 	EachQuorum = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_EACH_QUORUM)
-	// Linearizable is what linearizable buckets always do, and others never.
+	// Linearizable is the level that linearizable buckets always use. Other buckets don't support it.
 	Linearizable = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_LINEARIZABLE)
 )
 
@@ -37,16 +37,16 @@ func (c Consistency) String() string {
 	return enumName("CONSISTENCY_LEVEL_", kindredv1.ConsistencyLevel(c))
 }
 
-// ConflictMode says what a read does when the key holds several concurrent versions.
+// ConflictMode controls what a read returns when the key has several concurrent versions.
 type ConflictMode int32
 
 const (
-	// ReturnAll answers every sibling, as a [*Conflict]. This is the default.
+	// ReturnAll returns every sibling in a [*Conflict]. This is the default.
 	ReturnAll = ConflictMode(kindredv1.ConflictMode_CONFLICT_MODE_RETURN_ALL)
-	// PickLatest answers the one written last. The context still covers all, so a put with it supersedes also
-	// those that were not shown.
+	// PickLatest returns the most recently written sibling. The context still covers all siblings, so a put with it
+	// also supersedes those that were not returned.
 	PickLatest = ConflictMode(kindredv1.ConflictMode_CONFLICT_MODE_PICK_LATEST)
-	// FailOnConflict answers no value but [ErrConflict], with the context in [ErrorDetail.Context].
+	// FailOnConflict fails with [ErrConflict]. The context is in [ErrorDetail.Context].
 	FailOnConflict = ConflictMode(kindredv1.ConflictMode_CONFLICT_MODE_FAIL)
 )
 
@@ -55,16 +55,16 @@ func (m ConflictMode) String() string {
 	return enumName("CONFLICT_MODE_", kindredv1.ConflictMode(m))
 }
 
-// BlindWrite says what a write without a context does to what the key already holds.
+// BlindWrite controls what a write without a causal context does to the key's existing versions.
 type BlindWrite int32
 
 const (
-	// Overwrite supersedes what the coordinating replica holds. This is the default of buckets.
+	// Overwrite supersedes the versions that the coordinating replica holds. This is the default for buckets.
 	Overwrite = BlindWrite(kindredv1.BlindWrite_BLIND_WRITE_OVERWRITE)
-	// AddSibling keeps everything and adds one version.
+	// AddSibling keeps all existing versions and adds a new one.
 	AddSibling = BlindWrite(kindredv1.BlindWrite_BLIND_WRITE_ADD_SIBLING)
-	// RejectIfExists refuses with [ErrKeyExists] if the coordinating replica holds a live value. Writes that
-	// race may still both pass and become siblings.
+	// RejectIfExists fails with [ErrKeyExists] if the coordinating replica holds a live value. Concurrent writes can
+	// still both succeed and become siblings.
 	RejectIfExists = BlindWrite(kindredv1.BlindWrite_BLIND_WRITE_REJECT)
 )
 
@@ -73,15 +73,15 @@ func (b BlindWrite) String() string {
 	return enumName("BLIND_WRITE_", kindredv1.BlindWrite(b))
 }
 
-// Durability says what a replica must have done with a write before its acknowledgement counts.
+// Durability controls how far a replica must persist a write before its acknowledgment counts.
 type Durability int32
 
 const (
-	// Buffered survives the death of the process, not that of the machine.
+	// Buffered writes survive a process crash, but not a machine crash.
 	Buffered = Durability(kindredv1.Durability_DURABILITY_BUFFERED)
-	// SyncOne means that at least one acknowledging replica has forced the write to its disk.
+	// SyncOne requires at least one acknowledging replica to fsync the write.
 	SyncOne = Durability(kindredv1.Durability_DURABILITY_SYNC_ONE)
-	// SyncQuorum means that every acknowledgement that counts came after an fsync. This is the default of buckets.
+	// SyncQuorum counts only acknowledgments that were sent after an fsync. This is the default for buckets.
 	SyncQuorum = Durability(kindredv1.Durability_DURABILITY_SYNC_QUORUM)
 )
 
@@ -90,13 +90,13 @@ func (d Durability) String() string {
 	return enumName("DURABILITY_", kindredv1.Durability(d))
 }
 
-// Handoff says whether a write counts nodes that stand in for replicas that are away.
+// Handoff controls whether fallback nodes count toward a write's consistency level.
 type Handoff int32
 
 const (
-	// Strict counts replicas only: what a reader at Quorum relies on. This is the default of buckets.
+	// Strict counts only replicas, which is what Quorum reads rely on. This is the default for buckets.
 	Strict = Handoff(kindredv1.Handoff_HANDOFF_STRICT)
-	// Sloppy counts a hint that another node has stored durably as the replica it was meant for.
+	// Sloppy counts a hint stored durably on a fallback node in place of the unavailable replica.
 	Sloppy = Handoff(kindredv1.Handoff_HANDOFF_SLOPPY)
 )
 

@@ -13,14 +13,14 @@ import (
 
 const defaultLockTTL = 10 * time.Second
 
-// ErrLockLost is why the context of a [Lock] ended, if it was not released.
-var ErrLockLost = errors.New("kindred: the lock is lost")
+// ErrLockLost is the cause of a [Lock] context that ended because the lock was lost rather than released.
+var ErrLockLost = errors.New("kindred: the lock was lost")
 
-// A Lock is held until it is released or lost. It is a key that its holder has put, and keeps alive; when the holder is
-// gone, the key expires.
+// A Lock is held until it is released or lost. It is a key with a TTL that the holder keeps renewing, so the key
+// expires if the holder crashes.
 //
-// No clock of another machine counts: the holder stops working so long after it sent the last touch that succeeded, and
-// the key expires later than that, because the servers count from when that touch came.
+// Safety does not depend on synchronized clocks. The holder treats the lock as lost one TTL after it sent its last
+// successful renewal. The key expires later than that, because the servers start counting when the renewal arrives.
 type Lock struct {
 	client *Client
 	key    Key
@@ -28,7 +28,7 @@ type Lock struct {
 	ttl    time.Duration
 	causal CausalContext
 
-	// ctx ends with the lock.
+	// ctx is canceled when the lock is lost or released.
 	ctx   context.Context
 	end   context.CancelCauseFunc
 	until atomic.Pointer[time.Time]
@@ -39,28 +39,29 @@ type LockOption func(*lockOptions)
 
 type lockOptions struct {
 	ttl    time.Duration
-	wait   time.Duration // Less than zero: as long as it takes.
+	wait   time.Duration // Negative means no limit.
 	holder string
 }
 
-// WithLockTTL sets after how long others get the lock of a holder that is gone. Default: 10 s.
+// WithLockTTL sets how long the lock remains held after its holder stops renewing it. The default is 10 seconds.
 func WithLockTTL(ttl time.Duration) LockOption {
 	return func(o *lockOptions) { o.ttl = ttl }
 }
 
-// WithLockWait sets how long to wait for others, who may hold the lock for longer: [ErrKeyExists]. 0 tries once. Default: as
-// long as the context allows. The wait continues through node restarts.
+// WithLockWait sets how long to wait for the lock. If it is still held after that time, [Client.Lock] fails with
+// [ErrKeyExists]. A wait of 0 tries once. By default, only the context limits the wait. The wait continues through node
+// restarts.
 func WithLockWait(wait time.Duration) LockOption {
 	return func(o *lockOptions) { o.wait = max(0, wait) }
 }
 
-// WithHolder tells people who holds the lock. Default: the name of the host and the id of the process.
+// WithHolder sets a human-readable name for the lock's holder. The default is the hostname and process ID.
 func WithHolder(name string) LockOption {
 	return func(o *lockOptions) { o.holder = name }
 }
 
-// Lock waits for a lock, a key of a linearizable bucket, and takes it. ctx bounds only the waiting. Release the lock when
-// it is no longer needed.
+// Lock acquires the named lock, waiting for it if necessary. The bucket must be linearizable. ctx limits only the wait,
+// not how long the lock is held. Call [Lock.Release] when you are done.
 func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOption) (*Lock, error) {
 	o := lockOptions{ttl: defaultLockTTL, wait: -1}
 	for _, opt := range opts {
@@ -68,7 +69,7 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 	}
 	op := operation{name: "lock", write: true, key: Key{bucket, name}}
 	if o.ttl <= 0 {
-		return nil, invalidArgument(op, "ttl", "must be more than zero")
+		return nil, invalidArgument(op, "ttl", "must be positive")
 	}
 	if o.holder == "" {
 		host, _ := os.Hostname()
@@ -122,19 +123,20 @@ func worthWaiting(err error, firstTry bool) bool {
 	}
 }
 
-// An acquisition is the state of one call of [Client.Lock].
+// An acquisition is the state of one call to [Client.Lock].
 type acquisition struct {
 	client  *Client
 	key     Key
 	options lockOptions
-	// unresolved is the failure of a put that may have acquired the lock. Retrying with its request ID finds out.
+	// unresolved is the error from a put that may have acquired the lock. A retry with its request ID reveals whether
+	// it did.
 	unresolved *Error
 }
 
-// try returns the lock, or who holds it.
+// try makes one attempt to acquire the lock. It returns either the lock or a result that identifies the holder.
 func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
 	c, key, o := a.client, a.key, a.options
-	// An answer that comes when the lock has expired is of no use.
+	// A response is useless once the lock's TTL has passed.
 	ctx, cancel := context.WithTimeout(ctx, o.ttl)
 	defer cancel()
 	opts := []PutOption{WithTTL(o.ttl), WithCurrent()}
@@ -169,18 +171,19 @@ func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
 	return l, nil, nil
 }
 
-// Token is greater than that of every earlier holder. Give it to whatever the lock protects, and let that refuse any token
-// smaller than one it has seen: a process that stood still does not know yet that its time is over.
+// Token returns the fencing token, which is greater than that of every previous holder. A paused process may not know
+// that it has lost the lock, so send the token with every request to the protected resource. The resource should reject
+// any token smaller than one it has seen.
 func (l *Lock) Token() uint64 { return l.token }
 
-// Held tells whether nobody else can hold the lock at this moment.
+// Held reports whether the lock is still guaranteed to be held.
 func (l *Lock) Held() bool { return l.ctx.Err() == nil && time.Now().Before(*l.until.Load()) }
 
-// Done is closed when the lock is lost or released.
+// Done returns a channel that is closed when the lock is lost or released.
 func (l *Lock) Done() <-chan struct{} { return l.ctx.Done() }
 
-// Context returns a child of ctx for the work that needs the lock: it ends with the lock, too. [context.Cause] is
-// [ErrLockLost] if the lock was lost. Calling cancel releases resources, but not the lock.
+// Context returns a child of ctx that is also canceled when the lock is lost or released. If the lock was lost,
+// [context.Cause] returns [ErrLockLost]. Calling cancel frees the context's resources but does not release the lock.
 func (l *Lock) Context(ctx context.Context) (child context.Context, cancel context.CancelFunc) {
 	child, end := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(l.ctx, func() { end(context.Cause(l.ctx)) })
@@ -190,8 +193,8 @@ func (l *Lock) Context(ctx context.Context) (child context.Context, cancel conte
 	}
 }
 
-// Release lets others have the lock. It is harmless if the lock was lost. If it fails, the lock frees itself after its
-// time ([WithLockTTL]).
+// Release releases the lock. It is safe to call after the lock was lost. If it fails, the lock expires after its TTL
+// (see [WithLockTTL]).
 func (l *Lock) Release() error {
 	l.end(nil)
 	opts := []DeleteOption{WithCausalContext(l.causal)}
@@ -205,9 +208,9 @@ func (l *Lock) Release() error {
 	return err
 }
 
-// keep touches the key in time, again and again, until the lock is released or lost.
+// keep renews the lock periodically until it is released or lost.
 func (l *Lock) keep() {
-	// So long after the last touch that succeeded comes the next, so that two may fail.
+	// This interval leaves time for two renewals to fail before the lock expires.
 	interval := l.ttl * 3 / 10
 	next := l.until.Load().Add(interval - l.ttl)
 	for {
@@ -235,7 +238,7 @@ func (l *Lock) keep() {
 	}
 }
 
-// touch prolongs the lock, and returns whether it is still held.
+// touch renews the lock and reports whether it is still held.
 func (l *Lock) touch(ctx context.Context) (held bool, err error) {
 	sent := time.Now()
 	opts := []TouchOption{WithTTL(l.ttl), WithCausalContext(l.causal)}
@@ -258,7 +261,7 @@ func (l *Lock) heldSince(sent time.Time) {
 	l.until.Store(&until)
 }
 
-// isOthers tells whether a write with the context of a lock failed because somebody has written the key since.
+// isOthers reports whether a write with the lock's causal context failed because another client has written the key.
 func isOthers(err error) bool {
 	return errors.Is(err, ErrConflict) || errors.Is(err, ErrRequestForgotten)
 }

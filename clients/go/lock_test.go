@@ -20,7 +20,7 @@ func refused(revision uint64) *kindredv1.PutResponse {
 	return &kindredv1.PutResponse{Applied: proto.Bool(false), Revision: &revision, Context: []byte("theirs")}
 }
 
-func TestConditionsAreSentAsLinearizableBucketsWantThem(t *testing.T) {
+func TestConditionalWritesUseLinearizableOptions(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) { n.onPut = script[*kindredv1.PutRequest](t, says(written(7))) })
 	c := dialNodes(t, []*fakeNode{n}, WithWriteOptions(WithConsistency(One)))
 	result, err := c.CompareAndSet(t.Context(), "", "k", IfRevision(6), Value{}, WithTTL(time.Hour))
@@ -36,7 +36,7 @@ func TestConditionsAreSentAsLinearizableBucketsWantThem(t *testing.T) {
 	}
 }
 
-func TestNoAfterALostAnswerIsFinalForRevisionsAlone(t *testing.T) {
+func TestFalseConditionAfterRetryIsDefiniteOnlyForRevisions(t *testing.T) {
 	for _, test := range []struct {
 		condition Condition
 		want      Outcome
@@ -56,7 +56,7 @@ func TestNoAfterALostAnswerIsFinalForRevisionsAlone(t *testing.T) {
 	}
 }
 
-func TestWhatACounterHoldsIsNoValue(t *testing.T) {
+func TestConditionalWriteOnCRDTIsTypeMismatch(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		theirs := refused(9)
 		theirs.Current = merged(&kindredv1.MergedValue{})
@@ -69,7 +69,7 @@ func TestWhatACounterHoldsIsNoValue(t *testing.T) {
 	}
 }
 
-// lockOf returns a lock whose touches are answered so.
+// lockOf returns a lock whose renewals are handled by touched.
 func lockOf(t *testing.T, touched func(context.Context) (*kindredv1.TouchResponse, error), opts ...LockOption) (*Lock, *fakeNode) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onPut = script[*kindredv1.PutRequest](t, says(refused(1)), says(written(7)))
@@ -84,7 +84,7 @@ func lockOf(t *testing.T, touched func(context.Context) (*kindredv1.TouchRespons
 	return lock, n
 }
 
-func TestALockEndsWithItsContext(t *testing.T) {
+func TestLockContextEndsOnRelease(t *testing.T) {
 	lock, n := lockOf(t, nil)
 	if !lock.Held() || lock.Token() != 7 {
 		t.Errorf("held: %v, token %d", lock.Held(), lock.Token())
@@ -103,7 +103,7 @@ func TestALockEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestALockIsLostWhenATouchIsRefused(t *testing.T) {
+func TestLockIsLostWhenRenewalIsRejected(t *testing.T) {
 	touches := 0
 	lock, _ := lockOf(t, func(context.Context) (*kindredv1.TouchResponse, error) {
 		if touches++; touches < 3 {
@@ -119,7 +119,7 @@ func TestALockIsLostWhenATouchIsRefused(t *testing.T) {
 	}
 }
 
-func TestALockIsLostInTimeWhenNobodyAnswers(t *testing.T) {
+func TestLockIsLostOnTimeWhenRenewalHangs(t *testing.T) {
 	begun := time.Now()
 	lock, _ := lockOf(t, func(ctx context.Context) (*kindredv1.TouchResponse, error) {
 		<-ctx.Done()

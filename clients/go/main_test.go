@@ -16,12 +16,12 @@ import (
 	"time"
 )
 
-// endpoints are where the examples find a cluster. The tests set them to another one than is written here.
+// endpoints is the cluster that the examples use. TestMain overwrites it.
 var endpoints = []string{"127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402"}
 
-// TestMain gives the examples and cluster tests a cluster: the one that KINDRED_ENDPOINTS names ("host:port,host:port"),
-// or one of three real nodes that it starts from this repository and ends. With -short there is none, and they are left
-// out.
+// TestMain provides a cluster for the examples and cluster tests. It uses KINDRED_ENDPOINTS ("host:port,host:port") if
+// that is set, and otherwise runs three real nodes from this repository. With -short, it skips the tests that need a
+// cluster.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	stop := func() {}
@@ -33,8 +33,8 @@ func TestMain(m *testing.M) {
 	default:
 		var err error
 		if stop, err = startCluster(); err != nil {
-			log.Fatalf("no cluster: %v\nRun npm ci in the root of the repository, name a cluster in KINDRED_ENDPOINTS, "+
-				"or leave out with -short what needs one.", err)
+			log.Fatalf("cannot start a cluster: %v\nRun npm ci in the repository root, set KINDRED_ENDPOINTS, "+
+				"or pass -short to skip the tests that need a cluster.", err)
 		}
 	}
 	code := m.Run()
@@ -48,7 +48,7 @@ func startCluster() (stop func(), err error) {
 		return nil, err
 	}
 	const root = "../../"
-	// The shell ends the cluster when its standard input ends, which it does even if a test ends this process.
+	// The shell stops the cluster when its standard input closes, which happens even if a test kills this process.
 	shell := exec.Command("sh", "-c", `"$@" & cat; kill $!; wait`, "sh",
 		root+"node_modules/.bin/node", root+"src/main.ts", "dev",
 		"--ephemeral", "--log-level", "warn", "--port-base", fmt.Sprint(base),
@@ -79,12 +79,12 @@ func startCluster() (stop func(), err error) {
 				return
 			}
 		}
-		ready <- errors.New("it ended before it was ready")
+		ready <- errors.New("the cluster exited before it was ready")
 	}()
 	select {
 	case err = <-ready:
 	case <-time.After(2 * time.Minute):
-		err = errors.New("it was not ready in time")
+		err = errors.New("timed out waiting for the cluster")
 	}
 	if err != nil {
 		stop()
@@ -96,8 +96,8 @@ func startCluster() (stop func(), err error) {
 	return stop, nil
 }
 
-// freePortBase returns a port from which a cluster of three nodes finds all its ports free: three for clients, and as
-// many 100 and 200 above.
+// freePortBase returns a base port for a three-node cluster. Three consecutive ports are free at the base, at base+100
+// and at base+200.
 func freePortBase() (int, error) {
 	for range 100 {
 		base := 23_010 + 10*rand.IntN(9)

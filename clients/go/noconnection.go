@@ -5,14 +5,16 @@ import (
 	"strings"
 )
 
-// A noConnection is why an endpoint could not be reached, in place of what gRPC, Go and the operating system say of it.
+// A noConnection explains why an endpoint is unreachable. It replaces the raw error from gRPC, Go or the operating
+// system.
 type noConnection struct {
 	text string
-	// mistake: it stays so until somebody changes a certificate, a clock or the options of the client.
+	// mistake is true if the failure will persist until a certificate, a clock or the client's options are fixed.
 	mistake bool
 }
 
-// A meaning is what words of a library mean. Its first group, if there is one, is added to the text.
+// A meaning maps a library's error text to an explanation. The pattern's first capture group, if any, is appended to
+// the explanation.
 type meaning struct {
 	words *regexp.Regexp
 	noConnection
@@ -23,11 +25,11 @@ const nodeCertificate = "the certificate of the node "
 var meanings = []meaning{
 	{
 		regexp.MustCompile("first record does not look like a TLS handshake"),
-		noConnection{"the port speaks plain text, and not TLS: leave WithTLS out, or set up TLS on the node", true},
+		noConnection{"the port speaks plain text, and not TLS: remove WithTLS, or enable TLS on the node", true},
 	},
 	{
 		regexp.MustCompile("signed by unknown authority|certificate is not trusted"),
-		noConnection{nodeCertificate + "is signed by an authority that is not trusted here: put that of its cluster into RootCAs", true},
+		noConnection{nodeCertificate + "is signed by an authority that is not trusted here: add the cluster's CA certificate to RootCAs", true},
 	},
 	{
 		regexp.MustCompile("expired or is not yet valid: (current time .* is after .*)"),
@@ -39,20 +41,20 @@ var meanings = []meaning{
 	},
 	{
 		regexp.MustCompile("x509: (certificate is valid for .*|certificate is not valid for .*|cannot validate certificate for .*)"),
-		noConnection{nodeCertificate + "is for another host: connect to one that it names", true},
+		noConnection{nodeCertificate + "is for another host: use a hostname that the certificate lists", true},
 	},
 	{
 		regexp.MustCompile("incompatible key usage"),
-		noConnection{nodeCertificate + "was made for another use, such as that of a client", true},
+		noConnection{nodeCertificate + "was made for another use, such as client authentication", true},
 	},
 	{regexp.MustCompile("connection refused"), noConnection{"connection refused", false}},
-	{regexp.MustCompile("no such host|produced zero addresses"), noConnection{"its name cannot be resolved", false}},
+	{regexp.MustCompile("no such host|produced zero addresses"), noConnection{"the hostname cannot be resolved", false}},
 }
 
-// What gRPC says of a call that found no connection.
+// noConnectionWords matches the gRPC errors for a call that could not connect.
 var noConnectionWords = regexp.MustCompile(`(?s)^(?:last connection error: )?connection error: desc = "(?:transport: )?(.*)"$|^(name resolver error: .*)$`)
 
-// noConnectionOf reads the message of a gRPC error. Nil: it is about something else.
+// noConnectionOf parses a gRPC error message. It returns nil if the error is not a failure to connect.
 func noConnectionOf(message string) *noConnection {
 	found := noConnectionWords.FindStringSubmatch(message)
 	if found == nil {

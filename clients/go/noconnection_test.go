@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// certificateOf signs a certificate for a node at 127.0.0.1 with its own key, after change has spoilt it.
+// certificateOf returns a self-signed certificate for a node at 127.0.0.1, modified by change.
 func certificateOf(t *testing.T, change func(*x509.Certificate)) tls.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -42,7 +42,7 @@ func certificateOf(t *testing.T, change func(*x509.Certificate)) tls.Certificate
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
 }
 
-func TestMistakesWithCertificatesAreNamed(t *testing.T) {
+func TestCertificateErrorsAreExplained(t *testing.T) {
 	tests := map[string]struct {
 		change    func(*x509.Certificate)
 		untrusted bool
@@ -52,19 +52,19 @@ func TestMistakesWithCertificatesAreNamed(t *testing.T) {
 			change: func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) },
 			want:   `has expired, or its authority has \(current time .* is after`,
 		},
-		"a clock": {
+		"not yet valid": {
 			change: func(c *x509.Certificate) { c.NotBefore = time.Now().Add(10 * time.Minute) },
 			want:   `is not valid yet, .*: compare the clocks \(current time .* is before`,
 		},
-		"another host": {
+		"wrong host": {
 			change: func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.IPv4(10, 0, 0, 1)} },
 			want:   `is for another host: .* \(certificate is valid for 10.0.0.1, not 127.0.0.1\)`,
 		},
-		"that of a client": {
+		"client certificate": {
 			change: func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth} },
 			want:   `was made for another use`,
 		},
-		"another authority": {
+		"untrusted CA": {
 			change:    func(*x509.Certificate) {},
 			untrusted: true,
 			want:      `is signed by an authority that is not trusted here`,
@@ -80,14 +80,14 @@ func TestMistakesWithCertificatesAreNamed(t *testing.T) {
 			if !test.untrusted {
 				trusted.AddCert(shown.Leaf)
 			}
-			// A node that is down says less, whichever of the two is asked last.
+			// The certificate error must take precedence over the node that is down, whichever is tried last.
 			addresses := []string{"127.0.0.1:1", n.address}
 			wantNoConnection(t, addresses, WithTLS(&tls.Config{RootCAs: trusted}), n.address+": the certificate of the node "+test.want)
 		})
 	}
 }
 
-func TestTLSOnAPlainPortIsNamed(t *testing.T) {
+func TestTLSOnPlaintextPortIsExplained(t *testing.T) {
 	n := startNode(t, func(*fakeNode) {})
 	wantNoConnection(t, []string{n.address}, WithTLS(&tls.Config{}), n.address+": the port speaks plain text")
 	wantNoConnection(t, []string{"127.0.0.1:1"}, WithTLS(&tls.Config{}), "127.0.0.1:1: connection refused$")

@@ -10,30 +10,30 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A ReadOption says how one read is carried out. What is not said is as the client's [WithReadOptions] say, and
-// then as the bucket says.
+// A ReadOption configures one read. Settings that it omits come from the client's [WithReadOptions], and then from the
+// bucket.
 type ReadOption interface {
 	ScanOption
 	applyToRead(*kindredv1.ReadOptions)
 }
 
-// A PutOption says how one put is carried out.
+// A PutOption configures one put.
 type PutOption interface {
 	applyToPut(*kindredv1.PutRequest)
 }
 
-// A DeleteOption says how one delete is carried out.
+// A DeleteOption configures one delete.
 type DeleteOption interface {
 	applyToDelete(*kindredv1.DeleteRequest)
 }
 
-// A TouchOption says how one touch is carried out.
+// A TouchOption configures one touch.
 type TouchOption interface {
 	applyToTouch(*kindredv1.TouchRequest)
 }
 
-// A WriteOption says how any write is carried out: it is a [PutOption], [DeleteOption], [TouchOption] and
-// [DataTypeOption] in one. What is not said is as the client's [WithWriteOptions] say, and then as the bucket says.
+// A WriteOption configures any write, so it is also a [PutOption], [DeleteOption], [TouchOption] and [DataTypeOption].
+// Settings that it omits come from the client's [WithWriteOptions], and then from the bucket.
 type WriteOption interface {
 	PutOption
 	DeleteOption
@@ -42,32 +42,32 @@ type WriteOption interface {
 	applyToWrite(*kindredv1.WriteOptions)
 }
 
-// A ReadWriteOption is good for reads and for writes.
+// A ReadWriteOption applies to both reads and writes.
 type ReadWriteOption interface {
 	ReadOption
 	WriteOption
 }
 
-// A MutationOption says what a put or delete supersedes.
+// A MutationOption applies to puts and deletes.
 type MutationOption interface {
 	PutOption
 	DeleteOption
 }
 
-// A CausalOption is good for every write of one key.
+// A CausalOption applies to puts, deletes and touches.
 type CausalOption interface {
 	PutOption
 	DeleteOption
 	TouchOption
 }
 
-// An ExpiryOption says when a value expires.
+// An ExpiryOption sets when a value expires.
 type ExpiryOption interface {
 	PutOption
 	TouchOption
 }
 
-// WithConsistency sets how many replicas must answer, as a named level.
+// WithConsistency sets the consistency level, which determines how many replicas must respond.
 func WithConsistency(level Consistency) ReadWriteOption {
 	return readWriteOption{
 		readOption: func(o *kindredv1.ReadOptions) {
@@ -79,7 +79,7 @@ func WithConsistency(level Consistency) ReadWriteOption {
 	}
 }
 
-// WithReplicas sets how many replicas must answer, as a number from 1 to N.
+// WithReplicas sets the number of replicas that must respond, from 1 to N.
 func WithReplicas(n int) ReadWriteOption {
 	return readWriteOption{
 		readOption: func(o *kindredv1.ReadOptions) {
@@ -91,24 +91,24 @@ func WithReplicas(n int) ReadWriteOption {
 	}
 }
 
-// WithMinContext asks for an answer that includes at least what c has seen, or [ErrContextNotReached]: with the
-// context of your last write you read it back at any level. A [Session] does this by itself.
+// WithMinContext requires a read to reflect at least the versions that c covers, or fail with [ErrContextNotReached].
+// Pass the context of your last write to read it back at any consistency level. A [Session] does this automatically.
 func WithMinContext(c CausalContext) ReadOption {
 	return readOption(func(o *kindredv1.ReadOptions) { o.MinContext = c.token })
 }
 
-// WithConflictMode sets what a read does with several concurrent versions. Default: [ReturnAll].
+// WithConflictMode sets how a read handles concurrent versions. The default is [ReturnAll].
 func WithConflictMode(mode ConflictMode) ReadOption {
 	return readOption(func(o *kindredv1.ReadOptions) { o.OnConflict = kindredv1.ConflictMode(mode) })
 }
 
-// WithoutData leaves [Value.Data] out of the answer: versions, context and report only.
+// WithoutData omits [Value.Data] from the result. The versions, context and report are still returned.
 func WithoutData() ReadWatchOption {
 	return withoutData{func(o *kindredv1.ReadOptions) { o.OmitData = true }}
 }
 
-// WithFallback names weaker levels that are accepted, in this order, if the one requested cannot be met in time.
-// [ReadReport.Achieved] says which it was.
+// WithFallback lists weaker consistency levels to accept, in order, if the requested level cannot be met in time.
+// [ReadReport.Achieved] reports the level that was met.
 func WithFallback(levels ...Consistency) ReadOption {
 	return readOption(func(o *kindredv1.ReadOptions) {
 		o.Fallback = make([]kindredv1.ConsistencyLevel, len(levels))
@@ -118,46 +118,47 @@ func WithFallback(levels ...Consistency) ReadOption {
 	})
 }
 
-// WithHandoff sets whether nodes that stand in for absent replicas count.
+// WithHandoff sets whether fallback nodes count toward the consistency level.
 func WithHandoff(handoff Handoff) WriteOption {
 	return writeOption(func(o *kindredv1.WriteOptions) { o.Handoff = kindredv1.Handoff(handoff) })
 }
 
-// WithDurability sets when an acknowledgement counts.
+// WithDurability sets how far a replica must persist the write before its acknowledgment counts.
 func WithDurability(durability Durability) WriteOption {
 	return writeOption(func(o *kindredv1.WriteOptions) { o.Durability = kindredv1.Durability(durability) })
 }
 
-// WithRequestID names the write, so that it may be sent again later, or asked for with [Client.WriteOutcome], even
-// by another process. By default each write gets a random id that serves the client's own retries.
+// WithRequestID sets the write's request ID, so that any process can later retry the write or look it up with
+// [Client.WriteOutcome]. By default, each write gets a random ID for the client's own retries.
 func WithRequestID(id RequestID) WriteOption {
 	return writeOption(func(o *kindredv1.WriteOptions) {
-		// Nobody but the caller knows whether it was sent before.
+		// The caller may have sent this ID before, so always mark the write as a retry.
 		o.RequestId, o.Retry = id[:], proto.Bool(true)
 	})
 }
 
-// WithCausalContext makes the write supersede exactly what c has seen; a touch changes only that.
+// WithCausalContext makes a write supersede exactly the versions that c covers. A touch affects only those versions.
 func WithCausalContext(c CausalContext) CausalOption {
 	return causalOption{c}
 }
 
-// WithBlindWrite says what to do with what is stored, in a write without a context.
+// WithBlindWrite sets what a write without a causal context does to the existing versions.
 func WithBlindWrite(mode BlindWrite) MutationOption {
 	return blindOption(mode)
 }
 
-// WithTTL lets the value expire this long after the write, by the coordinating node's clock.
+// WithTTL makes the value expire ttl after the write, according to the coordinator's clock.
 func WithTTL(ttl time.Duration) ExpiryOption {
 	return ttlOption(ttl)
 }
 
-// WithExpireTime lets the value expire at a time. One already past makes the key read as absent at once.
+// WithExpireTime makes the value expire at t. If t is in the past, the key immediately reads as absent.
 func WithExpireTime(t time.Time) ExpiryOption {
 	return expireTimeOption(t)
 }
 
-// WithKeptExpiry lets the value expire when the stored one does that this put supersedes; of several, the latest.
+// WithKeptExpiry keeps the expiry of the version that the put supersedes. If the put supersedes several versions, it
+// keeps the latest expiry.
 func WithKeptExpiry() PutOption {
 	return keepExpiryOption{}
 }
@@ -167,7 +168,8 @@ func WithoutExpiry() TouchOption {
 	return neverOption{}
 }
 
-// WithCurrent has [Client.CompareAndSet] and [Client.CompareAndDelete] return what the key holds if the condition is false.
+// WithCurrent makes [Client.CompareAndSet] and [Client.CompareAndDelete] return the key's current state if the
+// condition is false.
 func WithCurrent() MutationOption {
 	return currentOption{}
 }

@@ -6,19 +6,19 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A WriteOutcome is what the cluster knows about one write.
+// A WriteOutcome is the result of [Client.WriteOutcome].
 type WriteOutcome struct {
-	// Applied: the write has happened. Otherwise none of the replicas that were asked holds it: it was not applied,
-	// or is on its way, or was superseded since. After an answer at [All], and with no write of the key since, it was
-	// not applied.
+	// Applied is true if the write was applied. False means that none of the contacted replicas holds it: the write was
+	// not applied, is still in flight, or has been superseded. If the lookup used [All] and the key has not been
+	// written since, false means that the write was not applied.
 	Applied bool
-	// Dot names the version that the write made, if Applied.
+	// Dot identifies the version that the write created, if Applied is true.
 	Dot Dot
-	// Context covers what the replicas that were asked hold.
+	// Context covers the versions on the contacted replicas.
 	Context CausalContext
 }
 
-// WriteOutcome tells whether the write of a key that carried a request id has happened: for use after an error that
+// WriteOutcome checks whether the write with the given request ID was applied to a key. Use it after an error that
 // matches [ErrOutcomeUnknown].
 func (c *Client) WriteOutcome(ctx context.Context, bucket, key string, id RequestID, opts ...ReadOption) (*WriteOutcome, error) {
 	op := operation{name: "write outcome", key: Key{bucket, key}}

@@ -14,32 +14,33 @@ import (
 
 const defaultInFlight = 1024
 
-// sweepInterval is how exactly operations that get no answer time out. Answers have no need of it: the server keeps
-// to the timeout by itself.
+// sweepInterval is the precision of client-side timeouts. They matter only when no response arrives, because the server
+// enforces each operation's timeout itself.
 const sweepInterval = 20 * time.Millisecond
 
-// A Pipeline keeps many operations in flight over one stream for each endpoint, several times faster than one call
-// for each. What is queued while the last group is being sent goes out as one message.
+// A Pipeline keeps many operations in flight on one stream per endpoint, which is several times faster than one call
+// per operation. Operations that are queued while a message is being sent are combined into the next message. A
+// Pipeline is safe for concurrent use.
 //
-// Its methods return at once, with a [Future], unless [WithInFlight] operations are outstanding: then they wait for
-// one of them to be answered. Operations are not ordered, not even those on one key; wait for the first before the
-// second is queued if it matters.
+// Its methods return a [Future] immediately, unless the [WithInFlight] limit is reached. In that case they block until
+// an operation completes. Operations are unordered, even on the same key. If order matters, wait for one operation
+// before you queue the next.
 //
-// What breaks is sent again by the same rules as for the methods of [Client]; and so is, for whatever reason a stream
-// ends, all that it leaves without an answer. An operation may have 3 MiB: [ErrTooLarge]. It is safe for use by many
-// goroutines.
+// Failed operations are retried under the same rules as [Client] methods. If a stream ends for any reason, its pending
+// operations are retried too. An operation larger than 3 MiB fails with [ErrTooLarge].
 type Pipeline struct {
 	client *Client
 	slots  chan struct{}
 
-	// ctx ends with the client, or when the pipeline has nothing left to do.
+	// ctx is canceled when the client is closed, or when the pipeline is closed and drained.
 	ctx    context.Context
 	cancel context.CancelFunc
 
 	mu     sync.Mutex
 	closed bool
 	lanes  map[*endpoint]*lane
-	// leaving are lanes with an earlier token. They take nothing more, and end when they are empty.
+	// leaving holds streams that were opened with an outdated token. They accept no new operations and end once they
+	// are empty.
 	leaving     []*lane
 	outstanding sync.WaitGroup
 }
@@ -47,7 +48,7 @@ type Pipeline struct {
 // A PipelineOption configures a [Pipeline].
 type PipelineOption func(*Pipeline)
 
-// WithInFlight bounds how many operations are outstanding. Default: 1,024.
+// WithInFlight sets the maximum number of outstanding operations. The default is 1,024.
 func WithInFlight(n int) PipelineOption {
 	return func(p *Pipeline) { p.slots = make(chan struct{}, max(1, n)) }
 }
@@ -63,7 +64,7 @@ func (c *Client) Pipeline(opts ...PipelineOption) *Pipeline {
 	return p
 }
 
-// Close waits until all operations are answered, and ends the streams. Operations queued after it fail with
+// Close waits for all operations to complete and then ends the streams. Operations queued after Close fail with
 // [ErrClosed].
 func (p *Pipeline) Close() error {
 	p.mu.Lock()
@@ -74,8 +75,8 @@ func (p *Pipeline) Close() error {
 	return nil
 }
 
-// Get queues a read; see [Client.Get]. ctx bounds the waiting for a place, and its deadline the operation; to give up
-// an operation that is queued, see [Future.Wait].
+// Get queues a read; see [Client.Get]. ctx limits the wait for a free slot, and its deadline also applies to the
+// operation. To stop waiting for a queued operation, use [Future.Wait].
 func (p *Pipeline) Get(ctx context.Context, bucket, key string, opts ...ReadOption) *Future[GetResult] {
 	op := operation{name: "get", key: Key{bucket, key}}
 	request := &kindredv1.Operation{Op: &kindredv1.Operation_Get{Get: p.client.getRequest(op.key, opts)}}
@@ -85,7 +86,7 @@ func (p *Pipeline) Get(ctx context.Context, bucket, key string, opts ...ReadOpti
 	})
 }
 
-// Put queues a put; see [Client.Put] and [Pipeline.Get]. The value must not be changed before it is answered.
+// Put queues a put; see [Client.Put] and [Pipeline.Get]. Do not modify the value until the put completes.
 func (p *Pipeline) Put(ctx context.Context, bucket, key string, value Value, opts ...PutOption) *Future[*WriteResult] {
 	op := operation{name: "put", write: true, key: Key{bucket, key}}
 	put := p.client.putRequest(op.key, value, opts)
@@ -121,8 +122,7 @@ func (p *Pipeline) Touch(ctx context.Context, bucket, key string, opts ...TouchO
 	})
 }
 
-// A pipelined is one operation that has no answer yet. It belongs to one lane at a time, or to the timer of its next
-// attempt.
+// A pipelined is an operation that has not completed. At any time, it belongs to either one stream or its retry timer.
 type pipelined struct {
 	attempts
 	request  *kindredv1.Operation
@@ -175,7 +175,7 @@ func enqueue[T any](
 	return f
 }
 
-// enter waits for a place among the operations in flight.
+// enter waits for a free in-flight slot.
 func (p *Pipeline) enter(ctx context.Context, op operation) error {
 	select {
 	case p.slots <- struct{}{}:
@@ -199,16 +199,16 @@ func (p *Pipeline) leave() {
 	p.outstanding.Done()
 }
 
-// send puts an operation into the lane of its next endpoint.
+// send queues an operation on the stream to its next endpoint.
 func (p *Pipeline) send(op *pipelined) {
 	op.endpoint = p.client.route(op.op.key, op.endpoint)
 	op.made++
 	for !p.lane(op.endpoint).add(op) {
-		// That lane has just ended: the next one is new.
+		// That stream just ended. The next iteration opens a new one.
 	}
 }
 
-// lane returns the lane of an endpoint, and starts one if there is none.
+// lane returns the stream to an endpoint, opening one if needed.
 func (p *Pipeline) lane(e *endpoint) *lane {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -221,8 +221,8 @@ func (p *Pipeline) lane(e *endpoint) *lane {
 	return l
 }
 
-// renewed tells whether the client has another token by now than the stream of l was opened with. Then operations take a
-// new stream.
+// renewed reports whether the access token has changed since the stream was opened. If so, it retires the stream so
+// that later operations open a new one.
 func (p *Pipeline) renewed(l *lane) bool {
 	if p.client.options.currentToken() == l.token {
 		return false
@@ -236,7 +236,7 @@ func (p *Pipeline) renewed(l *lane) bool {
 	return true
 }
 
-// failed sends an operation again, or gives it up.
+// failed schedules a retry of the operation, or completes it with an error.
 func (p *Pipeline) failed(op *pipelined, f failure) {
 	var ended error
 	if p.ctx.Err() != nil {
@@ -249,7 +249,7 @@ func (p *Pipeline) failed(op *pipelined, f failure) {
 		return
 	}
 	if op.unknown {
-		// Of a copy: the stream that has broken may still be writing the first one.
+		// Modify a copy, because the broken stream may still be writing the original.
 		op.request = proto.CloneOf(op.request)
 		markRetry(op.request.GetPut())
 		markRetry(op.request.GetDelete())
@@ -258,7 +258,7 @@ func (p *Pipeline) failed(op *pipelined, f failure) {
 	time.AfterFunc(delay, func() { p.send(op) })
 }
 
-// sweep gives up operations whose time is over: those that a stream that hangs keeps.
+// sweep periodically fails expired operations, which a hung stream would otherwise hold indefinitely.
 func (p *Pipeline) sweep() {
 	ticker := time.NewTicker(sweepInterval)
 	defer ticker.Stop()

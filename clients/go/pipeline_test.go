@@ -18,7 +18,7 @@ import (
 
 type pipelineStream = grpc.BidiStreamingServer[kindredv1.PipelineRequest, kindredv1.PipelineResponse]
 
-// echoing answers every operation with its key, or as answer says.
+// echoing returns a handler that responds to each operation with its key, unless answer overrides the result.
 func echoing(n *fakeNode, answer func(*kindredv1.Operation) *kindredv1.OperationResult) func(pipelineStream) error {
 	return func(stream pipelineStream) error {
 		for {
@@ -64,7 +64,7 @@ func done(op *kindredv1.Operation) *kindredv1.OperationResult {
 }
 
 func itemFailed(code codes.Code, detail *kindredv1.ErrorDetail) *kindredv1.OperationResult {
-	return &kindredv1.OperationResult{Status: &kindredv1.ItemStatus{Code: int32(code), Message: "as the test says", Detail: detail}}
+	return &kindredv1.OperationResult{Status: &kindredv1.ItemStatus{Code: int32(code), Message: "injected failure", Detail: detail}}
 }
 
 func operationsOf(n *fakeNode) []*kindredv1.Operation {
@@ -75,7 +75,7 @@ func operationsOf(n *fakeNode) []*kindredv1.Operation {
 	return all
 }
 
-func TestPipelineAnswersEachOperation(t *testing.T) {
+func TestPipelineCompletesEachOperation(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) { n.onPipeline = echoing(n, done) })
 	p := dialNodes(t, []*fakeNode{n}).Pipeline()
 	get, put := p.Get(t.Context(), "", "g"), p.Put(t.Context(), "", "p", Value{Data: []byte("v")})
@@ -100,13 +100,13 @@ func TestPipelineAnswersEachOperation(t *testing.T) {
 			t.Errorf("operation %d has timeout %v", op.GetId(), left)
 		}
 		if put := op.GetPut(); put != nil && len(put.GetOptions().GetRequestId()) != 16 {
-			t.Error("the put has no request id")
+			t.Error("the put has no request ID")
 		}
 	}
 }
 
-// TestPipelineGroups holds back the reading of the stream, and sees that what was queued meanwhile comes in few messages.
-func TestPipelineGroups(t *testing.T) {
+// TestPipelineBatchesOperations stalls the stream and checks that the operations queued during the stall arrive in few messages.
+func TestPipelineBatchesOperations(t *testing.T) {
 	const count = 3000
 	read := make(chan struct{})
 	n := startNode(t, func(n *fakeNode) {
@@ -117,7 +117,7 @@ func TestPipelineGroups(t *testing.T) {
 		}
 	})
 	p := dialNodes(t, []*fakeNode{n}).Pipeline(WithInFlight(count))
-	// Larger than the window of the stream, so that the writer cannot go on while the server does not read.
+	// This value exceeds the stream's flow control window, so the writer blocks until the server reads.
 	stopper := p.Put(t.Context(), "", "stopper", Value{Data: make([]byte, 900<<10)})
 	var gets []*Future[GetResult]
 	for i := range count - 1 {
@@ -134,7 +134,7 @@ func TestPipelineGroups(t *testing.T) {
 	}
 	messages := requests[*kindredv1.PipelineRequest](n)
 	if len(messages) > 10 {
-		t.Errorf("%d operations came in %d messages", count, len(messages))
+		t.Errorf("%d operations arrived in %d messages", count, len(messages))
 	}
 	for _, message := range messages {
 		if len(message.GetOperations()) > groupOperationsMax {
@@ -143,7 +143,7 @@ func TestPipelineGroups(t *testing.T) {
 	}
 }
 
-func TestPipelineMakesTheCallerWait(t *testing.T) {
+func TestPipelineAppliesBackpressure(t *testing.T) {
 	answer := make(chan struct{})
 	n := startNode(t, func(n *fakeNode) {
 		n.onPipeline = echoing(n, func(op *kindredv1.Operation) *kindredv1.OperationResult {
@@ -172,7 +172,7 @@ func TestPipelineMakesTheCallerWait(t *testing.T) {
 	}
 }
 
-func TestPipelineSendsAgainWhatABrokenStreamLeft(t *testing.T) {
+func TestPipelineRetriesAfterBrokenStream(t *testing.T) {
 	broken := startNode(t, func(n *fakeNode) {
 		n.onPipeline = func(stream pipelineStream) error {
 			request, err := stream.Recv()
@@ -203,16 +203,16 @@ func TestPipelineSendsAgainWhatABrokenStreamLeft(t *testing.T) {
 	}
 	left := operationsOf(broken)
 	if len(left) == 0 {
-		t.Fatal("nothing was sent to the node that breaks")
+		t.Fatal("nothing was sent to the failing node")
 	}
 	for _, op := range left {
 		if !ids[string(op.GetPut().GetOptions().GetRequestId())] {
-			t.Errorf("request id %x did not come back", op.GetPut().GetOptions().GetRequestId())
+			t.Errorf("request ID %x was not reused for the retry", op.GetPut().GetOptions().GetRequestId())
 		}
 	}
 }
 
-func TestPipelineGivesUpAfterItsAttempts(t *testing.T) {
+func TestPipelineGivesUpAfterMaxAttempts(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onPipeline = func(stream pipelineStream) error {
 			if _, err := stream.Recv(); err != nil {
@@ -275,7 +275,7 @@ func TestPipelineTimesOut(t *testing.T) {
 	}
 }
 
-func TestFutureWaitIsCancelled(t *testing.T) {
+func TestFutureWaitCanceled(t *testing.T) {
 	answer := make(chan struct{})
 	n := startNode(t, func(n *fakeNode) {
 		n.onPipeline = echoing(n, func(op *kindredv1.Operation) *kindredv1.OperationResult {
@@ -293,7 +293,7 @@ func TestFutureWaitIsCancelled(t *testing.T) {
 	}
 	close(answer)
 	if _, err := f.Wait(t.Context()); err != nil {
-		t.Errorf("the operation did not go on: %v", err)
+		t.Errorf("the operation did not continue: %v", err)
 	}
 }
 
@@ -330,7 +330,7 @@ func TestPipelineCloseWaits(t *testing.T) {
 	select {
 	case <-f.Done():
 	default:
-		t.Error("closed before the answer")
+		t.Error("Close returned before the response")
 	}
 }
 
@@ -351,7 +351,7 @@ func TestClosingTheClientEndsAPipeline(t *testing.T) {
 	}
 }
 
-func TestPipelineRefusesWhatNoMessageHolds(t *testing.T) {
+func TestPipelineRejectsOversizedOperations(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) { n.onPipeline = echoing(n, done) })
 	p := dialNodes(t, []*fakeNode{n}).Pipeline()
 	large := p.Put(t.Context(), "", "large", Value{Data: make([]byte, operationBytesMax)})
@@ -373,8 +373,8 @@ func TestPipelineRefusesWhatNoMessageHolds(t *testing.T) {
 	}
 }
 
-// TestPipelineSendsAgainWhyeverTheStreamEnded: the server says why, and means one operation or message among many.
-func TestPipelineSendsAgainWhyeverTheStreamEnded(t *testing.T) {
+// The stream's status may refer to just one operation or message, so the others must be retried.
+func TestPipelineRetriesRegardlessOfStreamStatus(t *testing.T) {
 	ends := []error{
 		status.Error(codes.ResourceExhausted, "a message is too large"),
 		failing(codes.InvalidArgument, unknown(ReasonInvalidRequest)),

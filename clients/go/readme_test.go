@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestREADMEShowsCodeThatCompiles finds each Go snippet of the README in a program below examples.
+// TestREADMEShowsCodeThatCompiles checks that each Go snippet in the README appears in a program under examples.
 func TestREADMEShowsCodeThatCompiles(t *testing.T) {
 	readme, err := os.ReadFile("README.md")
 	if err != nil {
@@ -32,7 +32,7 @@ func TestREADMEShowsCodeThatCompiles(t *testing.T) {
 	}
 	for _, snippet := range snippets {
 		if !strings.Contains(programs.String(), string(snippet[1])) {
-			t.Errorf("no program below examples has this:\n%s", snippet[1])
+			t.Errorf("no program under examples contains this snippet:\n%s", snippet[1])
 		}
 	}
 }

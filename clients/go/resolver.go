@@ -7,15 +7,15 @@ import (
 	"slices"
 )
 
-// A Resolver merges siblings into one value, or into nil for an absent key. It is given at least two versions, of
-// which some may be deletions.
+// A Resolver merges siblings into one value, or returns nil to make the key absent. It receives at least two versions,
+// some of which may be deletions.
 //
-// The outcome must not depend on the order of the versions, nor on which of them were merged before: a resolver
-// has to be commutative, associative and idempotent. Otherwise two clients that resolve the same race make a new one.
+// A resolver must be commutative, associative and idempotent: its result must not depend on the order of the versions
+// or on which of them were already merged. Otherwise, two clients that resolve the same conflict create a new one.
 type Resolver func(siblings []Version) (*Value, error)
 
-// LastWriter is a [Resolver] that takes the version written last, by the clocks of the replicas; ties are decided by
-// dot. It loses what the others wrote. If the last writer deleted the key, it is absent.
+// LastWriter is a [Resolver] that keeps the latest version according to the replicas' clocks, and breaks ties by dot.
+// It discards the other versions. If the latest version is a deletion, the key is absent.
 func LastWriter(siblings []Version) (*Value, error) {
 	last := slices.MaxFunc(siblings, compareWritten)
 	if last.Deleted {
@@ -28,9 +28,9 @@ func compareWritten(a, b Version) int {
 	return cmp.Or(a.WrittenAt.Compare(b.WrittenAt), a.Dot.Compare(b.Dot))
 }
 
-// UnionOf returns a [Resolver] for values that are JSON arrays used as sets: it takes every element that one of the
-// siblings has, sorted. A deletion counts as empty, so an element that raced it survives; and so does one that a
-// single sibling had removed.
+// UnionOf returns a [Resolver] for JSON arrays that are used as sets. It returns the sorted union of the siblings. A
+// deletion counts as an empty set, so elements written concurrently with it survive. An element also survives if only
+// some of the siblings removed it.
 func UnionOf[T cmp.Ordered]() Resolver {
 	return MergeJSON(func(sets [][]T) ([]T, error) {
 		union := slices.Concat(sets...)
@@ -39,9 +39,9 @@ func UnionOf[T cmp.Ordered]() Resolver {
 	})
 }
 
-// MergeJSON returns a [Resolver] that decodes the siblings' values from JSON, merges them, and encodes what comes out.
-// Deletions are left out; if nothing else is left, the key is absent. Values come in the order in which they were
-// written. Content type and metadata are those of the last one.
+// MergeJSON returns a [Resolver] that decodes the siblings from JSON, calls merge and encodes the result. It skips
+// deletions, and the key is absent if every sibling is a deletion. merge receives the values from oldest to newest. The
+// result has the content type and metadata of the newest value.
 func MergeJSON[T any](merge func(values []T) (T, error)) Resolver {
 	return func(siblings []Version) (*Value, error) {
 		live := slices.DeleteFunc(slices.Clone(siblings), func(v Version) bool { return v.Deleted })

@@ -20,9 +20,9 @@ func TestLastWriter(t *testing.T) {
 		want     string
 	}{
 		{"later", []Version{sibling(1, 20, "a"), sibling(2, 10, "b")}, "a"},
-		{"tie by dot", []Version{sibling(2, 10, "b"), sibling(1, 10, "a")}, "b"},
+		{"tie broken by dot", []Version{sibling(2, 10, "b"), sibling(1, 10, "a")}, "b"},
 		{"deleted last", []Version{sibling(1, 10, "a"), sibling(2, 20, "")}, ""},
-		{"deleted before", []Version{sibling(1, 10, ""), sibling(2, 20, "b")}, "b"},
+		{"deleted first", []Version{sibling(1, 10, ""), sibling(2, 20, "b")}, "b"},
 	}
 	for _, test := range tests {
 		value, err := LastWriter(test.siblings)
@@ -39,7 +39,7 @@ func TestLastWriter(t *testing.T) {
 	}
 }
 
-// TestUnionOfLaws checks over random sets what a resolver has to be.
+// TestUnionOfLaws checks on random sets that the resolver is commutative, associative and idempotent.
 func TestUnionOfLaws(t *testing.T) {
 	resolve := UnionOf[string]()
 	random := rand.New(rand.NewPCG(1, 2))
@@ -85,10 +85,10 @@ func TestUnionOf(t *testing.T) {
 	}
 	value, err = UnionOf[int]()([]Version{sibling(1, 20, ""), sibling(2, 10, "")})
 	if err != nil || value != nil {
-		t.Errorf("of deletions only: got %v, %v", value, err)
+		t.Errorf("only deletions: got %v, %v", value, err)
 	}
 	if _, err = UnionOf[int]()([]Version{sibling(1, 20, "no json"), sibling(2, 10, "[1]")}); err == nil {
-		t.Error("accepted what is no JSON")
+		t.Error("accepted invalid JSON")
 	}
 }
 

@@ -14,8 +14,10 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// Token returns the place of a key on the ring: xxh64 with seed 0 of the bucket, a zero byte, and the key. Of a key in a group it is that
-// of the bucket, a byte 1, the length of the group as one byte, and the group. Its top bits are the key's partition.
+// Token returns a key's position on the hash ring. Its top bits are the key's partition.
+//
+// The token is an xxh64 hash with seed 0. The input is the bucket name, a zero byte and the key. For a key in a group,
+// the input is the bucket name, the byte 1, the length of the group as one byte, and the group.
 func Token(bucket, key string) uint64 {
 	place := Key{Bucket: bucket}
 	var d xxhash.Digest
@@ -31,11 +33,11 @@ func Token(bucket, key string) uint64 {
 	return d.Sum64()
 }
 
-// Homes returns the ids of the nodes that keep a key, best first, as direct routing computes them. It needs
+// Homes returns the node IDs of a key's replicas, in order of preference, as computed by direct routing. It requires
 // [WithDirectRouting].
 func (c *Client) Homes(ctx context.Context, bucket, key string) ([]string, error) {
 	if c.routing == nil {
-		return nil, errors.New("kindred: a client without direct routing does not know where keys live")
+		return nil, errors.New("kindred: looking up a key's replicas requires WithDirectRouting")
 	}
 	placement, err := c.routing.learned(ctx, Key{Bucket: bucket}.bucketName())
 	if err != nil {
@@ -48,32 +50,32 @@ func (c *Client) Homes(ctx context.Context, bucket, key string) ([]string, error
 	return ids, nil
 }
 
-// refreshInterval bounds how often the placement of a bucket is asked for again.
+// refreshInterval is the minimum time between placement requests for a bucket.
 const refreshInterval = time.Second
 
 const partitionBitsMax = 16
 
-// routing knows where keys live. It learns the placement of a bucket when the bucket is first used, and again when
-// an answer was made with another layout.
+// routing maps keys to replicas. It fetches a bucket's placement on first use, and again whenever a response reports a
+// different cluster map version.
 type routing struct {
 	client *Client
 
 	mu        sync.Mutex
 	asked     map[string]*question // By bucket.
-	endpoints map[string]*endpoint // By address. Those that placements name, beside the client's own.
+	endpoints map[string]*endpoint // By address. Includes both configured and discovered nodes.
 
 	known sync.Map // *placement by bucket
 	epoch atomic.Uint64
 }
 
-// A question is one GetPlacement: under way, or answered.
+// A question is one GetPlacement call, either in flight or finished.
 type question struct {
 	at   time.Time
 	done chan struct{}
 	err  error
 }
 
-// A placement is where the keys of one bucket live.
+// A placement is the table of replicas for each partition of one bucket.
 type placement struct {
 	epoch       uint64
 	bits        uint32
@@ -95,7 +97,8 @@ func newRouting(c *Client) *routing {
 	return r
 }
 
-// home returns the first home of key that can be reached now, other than last. Nil: none, or it is not known yet.
+// home returns the first reachable replica of key other than last. It returns nil if there is none or the placement is
+// not yet known.
 func (r *routing) home(key Key, last *endpoint) *endpoint {
 	bucket := key.bucketName()
 	loaded, ok := r.known.Load(bucket)
@@ -115,7 +118,7 @@ func (r *routing) home(key Key, last *endpoint) *endpoint {
 	return nil
 }
 
-// usable returns a node that can be reached now, other than last. Nil: there is none.
+// usable returns any reachable node other than last, or nil if there is none.
 func (r *routing) usable(last *endpoint) *endpoint {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -127,9 +130,9 @@ func (r *routing) usable(last *endpoint) *endpoint {
 	return nil
 }
 
-// homes returns indexes into nodes.
+// homes returns a key's replicas as indexes into p.nodes.
 func (p *placement) homes(bucket, key string) []uint32 {
-	// A shift by 64 gives 0 in Go: one partition.
+	// In Go, shifting by 64 yields 0, which is correct when there is only one partition.
 	partition := int(Token(bucket, key) >> (64 - p.bits))
 	return p.table[partition*p.replication : (partition+1)*p.replication]
 }
@@ -140,7 +143,7 @@ func (r *routing) observe(epoch uint64) {
 	}
 }
 
-// learned waits for the placement of a bucket.
+// learned returns a bucket's placement, waiting for it to be fetched if necessary.
 func (r *routing) learned(ctx context.Context, bucket string) (*placement, error) {
 	for {
 		if known, ok := r.known.Load(bucket); ok {
@@ -158,7 +161,7 @@ func (r *routing) learned(ctx context.Context, bucket string) (*placement, error
 	}
 }
 
-// ask asks for a placement in the background, unless it is being asked for, or was a moment ago.
+// ask fetches a bucket's placement in the background, unless a fetch started within refreshInterval.
 func (r *routing) ask(bucket string) *question {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -197,8 +200,8 @@ func (r *routing) fetch(bucket string) error {
 	return nil
 }
 
-// leave closes the channels to the nodes of a former placement that no present one names, because they have left the
-// cluster. What is still under way there may end first.
+// leave closes the channels to nodes that have left the cluster, meaning nodes that are in before but in no current
+// placement. It waits first so that in-flight calls can finish.
 func (r *routing) leave(before *placement) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -225,7 +228,7 @@ func (r *routing) leave(before *placement) {
 	}
 }
 
-// waitForChannels gives new channels a moment to connect. Before that their nodes would be passed over.
+// waitForChannels briefly waits for new channels to connect, because routing skips nodes that aren't connected.
 func (p *placement) waitForChannels(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -253,7 +256,7 @@ func (r *routing) placementOf(response *kindredv1.GetPlacementResponse) (*placem
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.client.closedError(); err != nil {
-		return nil, err // Nobody would close what is dialled now.
+		return nil, err // The client is closed, so new channels would leak.
 	}
 	for _, node := range response.GetNodes() {
 		e, ok := r.endpoints[node.GetAddress()]
@@ -269,26 +272,26 @@ func (r *routing) placementOf(response *kindredv1.GetPlacementResponse) (*placem
 	return p, nil
 }
 
-// checkPlacement makes sure that every look-up will find its entry.
+// checkPlacement validates a placement so that lookups can't go out of range.
 func checkPlacement(r *kindredv1.GetPlacementResponse) error {
 	if r.GetHash() != "xxh64" {
-		return fmt.Errorf("kindred: placement by an unknown hash %q", r.GetHash())
+		return fmt.Errorf("kindred: placement uses unknown hash %q", r.GetHash())
 	}
 	if r.GetPartitionBits() > partitionBitsMax || r.GetReplication() == 0 {
-		return fmt.Errorf("kindred: placement of 2^%d partitions on %d homes each", r.GetPartitionBits(), r.GetReplication())
+		return fmt.Errorf("kindred: invalid placement: 2^%d partitions with %d replicas each", r.GetPartitionBits(), r.GetReplication())
 	}
 	if want := int(r.GetReplication()) << r.GetPartitionBits(); len(r.GetHomes()) != want {
-		return fmt.Errorf("kindred: placement with %d homes instead of %d", len(r.GetHomes()), want)
+		return fmt.Errorf("kindred: invalid placement: the table has %d entries, expected %d", len(r.GetHomes()), want)
 	}
 	for _, index := range r.GetHomes() {
 		if int(index) >= len(r.GetNodes()) {
-			return fmt.Errorf("kindred: placement names node %d of %d", index, len(r.GetNodes()))
+			return fmt.Errorf("kindred: invalid placement: node index %d is out of range for %d nodes", index, len(r.GetNodes()))
 		}
 	}
 	return nil
 }
 
-// close closes the channels that only placements named.
+// close closes the channels to discovered nodes. The client closes its configured endpoints separately.
 func (r *routing) close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// TestTokens holds the hash to the vectors that all clients and the server share.
+// TestTokens checks the hash against the test vectors shared by all clients and the server.
 func TestTokens(t *testing.T) {
 	text, err := os.ReadFile("../../test/golden/key-tokens.json")
 	if err != nil {
@@ -46,7 +46,7 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// threeNodes are nodes of which every one says that the keys of partition p have the homes p, p+1 and so on.
+// threeNodes starts three nodes whose placement assigns partition p to nodes p, p+1 and so on.
 func threeNodes(t *testing.T, replication int) []*fakeNode {
 	var nodes []*fakeNode
 	onPlacement := func(*kindredv1.GetPlacementRequest) (*kindredv1.GetPlacementResponse, error) {
@@ -69,7 +69,7 @@ func threeNodes(t *testing.T, replication int) []*fakeNode {
 
 func TestDirectRouting(t *testing.T) {
 	nodes := threeNodes(t, 2)
-	// Only one endpoint is given: the client finds the others.
+	// The client gets one endpoint and must discover the others.
 	c := dialNodes(t, nodes[:1], WithDirectRouting())
 	keys := make([][]string, 3)
 	for i := range 200 {
@@ -77,7 +77,7 @@ func TestDirectRouting(t *testing.T) {
 		home := int(Token("", key)>>62) % 3
 		ids, err := c.Homes(t.Context(), "", key)
 		if want := []string{fmt.Sprint("n", home), fmt.Sprint("n", (home+1)%3)}; err != nil || !slices.Equal(ids, want) {
-			t.Fatalf("homes of %q: got %v, %v, want %v", key, ids, err, want)
+			t.Fatalf("replicas of %q: got %v, %v, want %v", key, ids, err, want)
 		}
 		keys[home] = append(keys[home], key)
 	}
@@ -89,12 +89,12 @@ func TestDirectRouting(t *testing.T) {
 			}
 		}
 		if got := len(requests[*kindredv1.GetRequest](nodes[home])) - before; got != len(keys[home]) {
-			t.Errorf("node %d got %d of the %d reads of its keys", home, got, len(keys[home]))
+			t.Errorf("node %d got %d of the %d reads for its keys", home, got, len(keys[home]))
 		}
 	}
 
 	nodes[1].server.Stop()
-	waitUntil(t, "the break is noticed", func() bool { return !c.routing.endpoints[nodes[1].address].usable() })
+	waitUntil(t, "the client notices the disconnect", func() bool { return !c.routing.endpoints[nodes[1].address].usable() })
 	before := len(requests[*kindredv1.GetRequest](nodes[2]))
 	for _, key := range keys[1] {
 		if _, err := c.Get(t.Context(), "", key); err != nil {
@@ -102,11 +102,11 @@ func TestDirectRouting(t *testing.T) {
 		}
 	}
 	if got := len(requests[*kindredv1.GetRequest](nodes[2])) - before; got != len(keys[1]) {
-		t.Errorf("the second home got %d of %d reads", got, len(keys[1]))
+		t.Errorf("the second replica got %d of %d reads", got, len(keys[1]))
 	}
 }
 
-func TestPlacementIsAskedForAgainAfterAChange(t *testing.T) {
+func TestPlacementIsRefetchedAfterMapChange(t *testing.T) {
 	epoch := uint64(1)
 	n := startNode(t, func(n *fakeNode) {
 		n.onPlacement = func(*kindredv1.GetPlacementRequest) (*kindredv1.GetPlacementResponse, error) {
@@ -123,19 +123,19 @@ func TestPlacementIsAskedForAgainAfterAChange(t *testing.T) {
 	}
 	c.observe(epoch)
 	if c.route(Key{Key: "k"}, nil).address != n.address || len(requests[*kindredv1.GetPlacementRequest](n)) != 1 {
-		t.Error("asked again although nothing has changed")
+		t.Error("refetched an unchanged placement")
 	}
 	c.observe(epoch + 1)
-	waitUntil(t, "asked again", func() bool {
+	waitUntil(t, "the placement is refetched", func() bool {
 		c.route(Key{Key: "k"}, nil)
 		return len(requests[*kindredv1.GetPlacementRequest](n)) == 2
 	})
 }
 
-func TestNodesThatHaveLeftAreForgotten(t *testing.T) {
+func TestRoutingDropsDepartedNodes(t *testing.T) {
 	var nodes []*fakeNode
 	var layout atomic.Uint64
-	// Layout 1 has nodes 0 and 1, layout 2 has nodes 1 and 2, and so on. The later one is the home of all keys.
+	// Map version 1 has nodes 0 and 1, version 2 has nodes 1 and 2, and so on. The higher-numbered node holds all keys.
 	onPlacement := func(*kindredv1.GetPlacementRequest) (*kindredv1.GetPlacementResponse, error) {
 		epoch := layout.Load()
 		r := &kindredv1.GetPlacementResponse{TopologyEpoch: epoch, Hash: "xxh64", Replication: 1, Homes: []uint32{1}}
@@ -152,7 +152,7 @@ func TestNodesThatHaveLeftAreForgotten(t *testing.T) {
 	change := func(epoch uint64) {
 		layout.Store(epoch)
 		c.observe(epoch)
-		waitUntil(t, "the new home is known", func() bool {
+		waitUntil(t, "the client knows the new replica", func() bool {
 			c.route(Key{Key: "k"}, nil)
 			ids, err := c.Homes(t.Context(), "", "k")
 			return err == nil && ids[0] == nodes[epoch].address
@@ -160,32 +160,32 @@ func TestNodesThatHaveLeftAreForgotten(t *testing.T) {
 	}
 	change(1)
 
-	// The client asks another node where keys live once the only endpoint that it was given has left.
+	// After its only configured endpoint leaves, the client must fetch the placement from another node.
 	nodes[0].server.Stop()
-	waitUntil(t, "the break is noticed", func() bool { return rankOf(c.endpoints.all[0].state()) == worstRank })
+	waitUntil(t, "the client notices the disconnect", func() bool { return rankOf(c.endpoints.all[0].state()) == worstRank })
 	change(2)
 	if !c.routing.knows(nodes[1].address) {
-		t.Error("a node that has stayed is forgotten")
+		t.Error("the client dropped a node that is still a member")
 	}
 	change(3)
 	if c.routing.knows(nodes[1].address) {
-		t.Error("a node that has left is still known")
+		t.Error("the client kept a node that has left")
 	}
 }
 
-func TestPlacementsThatAreNoneAreRefused(t *testing.T) {
+func TestInvalidPlacementsAreRejected(t *testing.T) {
 	nodes := []*kindredv1.PlacementNode{{Id: "n1", Address: "h:1"}}
 	tests := map[string]*kindredv1.GetPlacementResponse{
 		"unknown hash":     {Hash: "md5", Replication: 1, Nodes: nodes, Homes: []uint32{0}},
 		"too many bits":    {Hash: "xxh64", PartitionBits: 17, Replication: 1, Nodes: nodes},
-		"too few homes":    {Hash: "xxh64", PartitionBits: 1, Replication: 1, Nodes: nodes, Homes: []uint32{0}},
+		"too few replicas": {Hash: "xxh64", PartitionBits: 1, Replication: 1, Nodes: nodes, Homes: []uint32{0}},
 		"no such node":     {Hash: "xxh64", Replication: 1, Nodes: nodes, Homes: []uint32{1}},
-		"no homes at all":  {Hash: "xxh64", Nodes: nodes},
-		"an empty message": {},
+		"no replicas":      {Hash: "xxh64", Nodes: nodes},
+		"empty message":    {},
 	}
 	for name, response := range tests {
 		if err := checkPlacement(response); err == nil {
-			t.Errorf("%s: accepted", name)
+			t.Errorf("%s: got no error", name)
 		}
 	}
 }

@@ -9,14 +9,14 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A ScanOption says which keys a scan finds, and how it reads them. Of the options for reads, a scan takes [WithConsistency],
-// [WithReplicas], [WithConflictMode] and [WithoutData].
+// A ScanOption selects the keys that a scan returns, or controls how it reads them. Scans also accept the read options
+// [WithConsistency], [WithReplicas], [WithConflictMode] and [WithoutData].
 type ScanOption interface {
 	applyToScan(*scanSettings)
 }
 
-// A RangeOption says which keys of a bucket or a group are meant. Without one, all of the group are, or all of the bucket that have no
-// group.
+// A RangeOption selects keys within a bucket or group. By default, a scan or watch covers every key in the group, or
+// every ungrouped key in the bucket.
 type RangeOption interface {
 	ScanOption
 	WatchOption
@@ -25,21 +25,21 @@ type RangeOption interface {
 type scanSettings struct {
 	request *kindredv1.ScanRequest
 	token   string
-	// isEmpty: there may be no key at all.
+	// isEmpty is true if the limit is less than 1.
 	isEmpty bool
 }
 
-// WithPrefix means only keys that begin with prefix.
+// WithPrefix selects keys that start with prefix.
 func WithPrefix(prefix string) RangeOption {
 	return rangeOption(func(r *kindredv1.KeyRange) { r.Prefix = []byte(prefix) })
 }
 
-// WithStart means only the key start and those after it, byte by byte.
+// WithStart selects keys that are greater than or equal to start in byte order.
 func WithStart(start string) RangeOption {
 	return rangeOption(func(r *kindredv1.KeyRange) { r.Start = []byte(start) })
 }
 
-// WithEnd means only keys before end.
+// WithEnd selects keys that are less than end in byte order.
 func WithEnd(end string) RangeOption {
 	return rangeOption(func(r *kindredv1.KeyRange) { r.End = []byte(end) })
 }
@@ -49,12 +49,13 @@ func WithLimit(n int) ScanOption {
 	return limitOption(n)
 }
 
-// WithReverse has a scan of a group begin with the last key. Other keys come in no useful order, and the server refuses it for them.
+// WithReverse scans a group in descending order. Ungrouped keys have no useful order, so the server rejects this option
+// for them.
 func WithReverse() ScanOption {
 	return reverseOption{}
 }
 
-// WithResumeToken goes on where another scan or watch of the same keys ended: see [Scan.ResumeToken] and [Watch.ResumeToken].
+// WithResumeToken resumes an earlier scan or watch of the same keys. See [Scan.ResumeToken] and [Watch.ResumeToken].
 func WithResumeToken(token string) RangeOption {
 	return resumeOption(token)
 }
@@ -82,23 +83,26 @@ func (token resumeOption) applyToWatch(s *watchSettings) { s.token = string(toke
 
 func (f readOption) applyToScan(s *scanSettings) { f(s.request.Options) }
 
-// An Entry is a key with what it holds: what [Client.Get] returns, without a report, or [*Merged].
+// An Entry is a key and its state. State is either [*Merged] or the result that [Client.Get] would return, without a
+// report.
 type Entry struct {
 	Key   string
 	State GetResult
 }
 
-// A ScanProgress says how far a scan is, with the parts of it before the token that it went on from.
+// A ScanProgress is the progress of a scan, including any progress made before it was resumed.
 type ScanProgress struct {
-	// Fraction is how much of the bucket is done, from 0 to 1.
+	// Fraction is the portion of the bucket that has been scanned, from 0 to 1.
 	Fraction float64
-	// Keys is how many keys were found, and Bytes their size, with that of their values if the scan yields them.
+	// Keys is the number of keys found. Bytes is their total size, including values if the scan returns them.
 	Keys, Bytes uint64
 }
 
-// A Scan finds keys, each once: those of a group in the order of their bytes, others in no useful order. [Client.Get], [Client.Delete]
-// and all others take them, with the bucket or the group that was searched. It is no snapshot: what is written meanwhile may be found
-// or not. Only one goroutine may use it at a time.
+// A Scan iterates over keys, yielding each key once. The keys of a group are in byte order, and other keys are in no
+// useful order. To use a key with [Client.Get], [Client.Delete] or another method, pass the same bucket or group that
+// you scanned.
+//
+// A scan is not a snapshot, so it may or may not see concurrent writes. It is not safe for concurrent use.
 type Scan[T any] struct {
 	client   *Client
 	request  *kindredv1.ScanRequest
@@ -109,7 +113,7 @@ type Scan[T any] struct {
 	progress ScanProgress
 }
 
-// Scan finds the keys of a bucket or a group, or of a range of it:
+// Scan returns a scan over the keys in a bucket, group or range:
 //
 //	for key, err := range client.Scan("default", kindred.WithPrefix("order/")).All(ctx) {
 func (c *Client) Scan(bucket string, opts ...ScanOption) *Scan[string] {
@@ -117,7 +121,7 @@ func (c *Client) Scan(bucket string, opts ...ScanOption) *Scan[string] {
 	return newScan(c, bucket, kindredv1.ScanRequest_CONTENT_KEYS, opts, key)
 }
 
-// ScanValues finds the same keys, each with what it holds.
+// ScanValues is like [Client.Scan], but yields each key with its state.
 func (c *Client) ScanValues(bucket string, opts ...ScanOption) *Scan[Entry] {
 	entry := func(row *kindredv1.ScanRow) Entry {
 		return Entry{Key: nameOf(row.GetKey()), State: stateFromProto(row.GetResult())}
@@ -125,7 +129,7 @@ func (c *Client) ScanValues(bucket string, opts ...ScanOption) *Scan[Entry] {
 	return newScan(c, bucket, kindredv1.ScanRequest_CONTENT_VERSIONS, opts, entry)
 }
 
-// Count returns how many keys a bucket or a range has.
+// Count returns the number of keys in a bucket or range.
 func (c *Client) Count(ctx context.Context, bucket string, opts ...ScanOption) (uint64, error) {
 	none := func(*kindredv1.ScanRow) struct{} { return struct{}{} }
 	s := newScan(c, bucket, kindredv1.ScanRequest_CONTENT_COUNT, opts, none)
@@ -135,7 +139,8 @@ func (c *Client) Count(ctx context.Context, bucket string, opts ...ScanOption) (
 	return s.progress.Keys, nil
 }
 
-// allKeys are those of a bucket without a group, or those of one group. Others would come without the name of their group.
+// allKeys returns the range that covers one group, or a bucket's ungrouped keys. A bucket's range excludes grouped
+// keys, because results don't include the group name.
 func allKeys(bucket string) *kindredv1.KeyRange {
 	name, group := Key{Bucket: bucket}.place()
 	return &kindredv1.KeyRange{Bucket: name, Group: []byte(group)}
@@ -147,7 +152,7 @@ func newScan[T any](
 	s := &scanSettings{request: &kindredv1.ScanRequest{
 		Range:   allKeys(bucket),
 		Content: content,
-		// All keys are read at one level, so that the client's other defaults do not count.
+		// Of the client's default read options, only the consistency level applies to scans.
 		Options: &kindredv1.ReadOptions{Strength: c.options.read.GetStrength()},
 	}}
 	for _, opt := range opts {
@@ -166,9 +171,9 @@ func newScan[T any](
 	return scan
 }
 
-// All yields the keys, and an error if the scan has to end before its time. Nothing is read while the loop does not ask for
-// more. When a node dies, the scan goes on through another one, and fails once that has not worked for the client's
-// [WithTimeout]. Leaving the loop ends the call; another loop goes on from [Scan.ResumeToken].
+// All yields the keys, followed by an error if the scan fails. It reads only as fast as the loop consumes keys. If a
+// node fails, the scan resumes on another node, and it gives up if it cannot resume within the client's timeout (see
+// [WithTimeout]). Breaking out of the loop cancels the call, and a later loop continues from [Scan.ResumeToken].
 func (s *Scan[T]) All(ctx context.Context) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		err := s.refused
@@ -205,12 +210,13 @@ func (s *Scan[T]) used(m *kindredv1.ScanResponse) {
 	s.progress = ScanProgress{Fraction: p.GetFraction(), Keys: p.GetRows(), Bytes: p.GetBytes()}
 }
 
-// ResumeToken goes on behind the keys that the loop is done with: [WithResumeToken], in another scan and through any node. Some
-// of them may come again, because the server sends one token for many keys. After the last key of a scan [WithLimit], none does.
+// ResumeToken returns the position after the keys that the loop has processed. Pass it to [WithResumeToken] to continue
+// in another scan, through any node. The server sends one token for many keys, so some keys may be delivered again. A
+// scan that reached its [WithLimit] resumes without duplicates.
 func (s *Scan[T]) ResumeToken() string { return tokenText(s.request.GetResumeToken()) }
 
-// Done tells whether all keys were found.
+// Done reports whether the scan has yielded every key.
 func (s *Scan[T]) Done() bool { return s.done }
 
-// Progress tells how far the scan is.
+// Progress returns the scan's progress so far.
 func (s *Scan[T]) Progress() ScanProgress { return s.progress }

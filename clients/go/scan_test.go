@@ -15,7 +15,7 @@ import (
 
 type scanStream = grpc.ServerStreamingServer[kindredv1.ScanResponse]
 
-// page is a message with a key for each letter.
+// page returns a scan response with one key for each letter in keys.
 func page(keys, token string, done bool) *kindredv1.ScanResponse {
 	m := &kindredv1.ScanResponse{ResumeToken: []byte(token), Done: done, Progress: &kindredv1.ScanProgress{Rows: 7}}
 	for _, letter := range keys {
@@ -24,7 +24,7 @@ func page(keys, token string, done bool) *kindredv1.ScanResponse {
 	return m
 }
 
-// collect takes what an iteration gives until it ends or fails.
+// collect returns the items that a scan yields before it ends or fails.
 func collect[T any](s *Scan[T]) (all []T, err error) {
 	for one, err := range s.All(context.Background()) {
 		if err != nil {
@@ -35,15 +35,15 @@ func collect[T any](s *Scan[T]) (all []T, err error) {
 	return all, nil
 }
 
-func TestScanGoesOnThroughAnotherNode(t *testing.T) {
+func TestScanResumesOnAnotherNode(t *testing.T) {
 	var nodes []*fakeNode
 	for range 2 {
 		nodes = append(nodes, startNode(t, func(n *fakeNode) {
 			n.onScan = func(r *kindredv1.ScanRequest, stream scanStream) error {
 				if len(r.GetResumeToken()) == 0 {
-					return errors.Join(stream.Send(page("ab", "behind b", false)), failing(codes.Unavailable, notApplied(ReasonNodeDraining)))
+					return errors.Join(stream.Send(page("ab", "after b", false)), failing(codes.Unavailable, notApplied(ReasonNodeDraining)))
 				}
-				return errors.Join(stream.Send(page("", "further", false)), stream.Send(page("c", "behind c", true)))
+				return errors.Join(stream.Send(page("", "further", false)), stream.Send(page("c", "after c", true)))
 			}
 		}))
 	}
@@ -53,15 +53,19 @@ func TestScanGoesOnThroughAnotherNode(t *testing.T) {
 	if err != nil || !slices.Equal(keys, []string{"a", "b", "c"}) {
 		t.Errorf("got %q, %v", keys, err)
 	}
-	if !scan.Done() || scan.ResumeToken() != tokenText([]byte("behind c")) || scan.Progress().Keys != 7 {
+	if !scan.Done() || scan.ResumeToken() != tokenText([]byte("after c")) || scan.Progress().Keys != 7 {
 		t.Errorf("%+v", scan)
 	}
 	for _, n := range nodes {
 		sent := requests[*kindredv1.ScanRequest](n)
 		if len(sent) != 1 {
-			t.Fatalf("%d calls at one node", len(sent))
+			t.Fatalf("one node got %d calls", len(sent))
 		}
-		if wanted := uint64(10 - len(sent[0].GetResumeToken())/4); sent[0].GetLimit() != wanted {
+		wanted := uint64(10)
+		if len(sent[0].GetResumeToken()) > 0 {
+			wanted -= 2 // The first call returned two keys.
+		}
+		if sent[0].GetLimit() != wanted {
 			t.Errorf("limit %d, want %d", sent[0].GetLimit(), wanted)
 		}
 		if o := sent[0].GetOptions(); Consistency(o.GetConsistency()) != One || len(o.GetFallback()) > 0 {
@@ -70,12 +74,12 @@ func TestScanGoesOnThroughAnotherNode(t *testing.T) {
 	}
 }
 
-func TestLeavingAScanEndsItsCallAndLeavesNothingOut(t *testing.T) {
+func TestBreakingOutOfScanCancelsCallWithoutSkippingKeys(t *testing.T) {
 	ended := make(chan struct{})
 	n := startNode(t, func(n *fakeNode) {
 		n.onScan = func(_ *kindredv1.ScanRequest, stream scanStream) error {
 			defer close(ended)
-			err := errors.Join(stream.Send(page("ab", "behind b", false)), stream.Send(page("cd", "behind d", false)))
+			err := errors.Join(stream.Send(page("ab", "after b", false)), stream.Send(page("cd", "after d", false)))
 			<-stream.Context().Done()
 			return err
 		}
@@ -86,7 +90,7 @@ func TestLeavingAScanEndsItsCallAndLeavesNothingOut(t *testing.T) {
 			break
 		}
 	}
-	if scan.Done() || scan.ResumeToken() != tokenText([]byte("behind b")) {
+	if scan.Done() || scan.ResumeToken() != tokenText([]byte("after b")) {
 		t.Errorf("%+v", scan)
 	}
 	<-ended
@@ -95,14 +99,14 @@ func TestLeavingAScanEndsItsCallAndLeavesNothingOut(t *testing.T) {
 func TestScanEndsAtItsLimit(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onScan = func(_ *kindredv1.ScanRequest, stream scanStream) error {
-			return stream.Send(page("ab", "behind b", false))
+			return stream.Send(page("ab", "after b", false))
 		}
 	})
 	c := dialNodes(t, []*fakeNode{n})
 	scan := c.Scan("b", WithLimit(2))
 	for range 2 {
 		keys, err := collect(scan)
-		if err != nil || len(keys) > 2 || scan.ResumeToken() != tokenText([]byte("behind b")) {
+		if err != nil || len(keys) > 2 || scan.ResumeToken() != tokenText([]byte("after b")) {
 			t.Errorf("got %q, %v", keys, err)
 		}
 	}
@@ -114,11 +118,11 @@ func TestScanEndsAtItsLimit(t *testing.T) {
 	}
 }
 
-func TestScanFailsAtOnceOrWhenTimeIsOver(t *testing.T) {
+func TestScanFailsOnPermanentErrorOrTimeout(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onScan = func(r *kindredv1.ScanRequest, stream scanStream) error {
 			if r.GetRange().GetBucket() == "nowhere" {
-				return errors.Join(stream.Send(page("a", "behind a", false)), failing(codes.NotFound, notApplied(ReasonBucketUnknown)))
+				return errors.Join(stream.Send(page("a", "after a", false)), failing(codes.NotFound, notApplied(ReasonBucketUnknown)))
 			}
 			return failing(codes.Unavailable, notApplied(ReasonNodeDraining))
 		}

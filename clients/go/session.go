@@ -11,43 +11,43 @@ import (
 
 const defaultSessionKeys = 10_000
 
-// A Session remembers what it has seen of each key, so that it reads its own writes and never goes back in time, at
-// any [Consistency]: even at [One], through any node. Its writes supersede what it has seen; the first write of a key
-// that the session does not know is a blind one.
+// A Session provides read-your-writes and monotonic reads at any [Consistency], even [One], and through any node. It
+// does this by tracking the causal context of each key. Its writes supersede the versions that it has seen, so its
+// first write to an unseen key is a blind write.
 //
-// Operations on one key of a session go one after the other; those on different keys do not wait for each other. It
-// is safe for use by many goroutines.
+// A Session is safe for concurrent use. Operations on the same key run one at a time, and operations on different keys
+// run concurrently.
 //
-// It remembers a bounded number of keys (see [WithSessionKeys]) and forgets those that were not used for the longest
-// time; for a key that it has forgotten it promises nothing about what was seen before.
+// A session tracks a limited number of keys (see [WithSessionKeys]) and evicts the least recently used. Its guarantees
+// don't cover operations from before a key was evicted.
 type Session struct {
 	client *Client
 	limit  int
 
 	mu   sync.Mutex
-	keys map[Key]*list.Element // Of *sessionKey.
-	used list.List             // The one used last is in front.
+	keys map[Key]*list.Element // Values are *sessionKey.
+	used list.List             // Most recently used first.
 }
 
-// A sessionKey is what a session knows of one key.
+// A sessionKey is a session's state for one key.
 type sessionKey struct {
 	key     Key
 	context CausalContext
-	// turn is full while an operation is under way. It is a channel so that waiting can be cancelled.
+	// turn is full while an operation is running. It is a channel rather than a mutex so that waiting can be canceled.
 	turn chan struct{}
-	// users are the operations that are under way or wait. A key in use is not forgotten.
+	// users counts the running and waiting operations. A key that is in use is never evicted.
 	users int
 }
 
 // A SessionOption configures a [Session].
 type SessionOption func(*Session)
 
-// WithSessionKeys sets how many keys the session remembers. Default: 10,000, of some 100 bytes each.
+// WithSessionKeys sets how many keys the session tracks. The default is 10,000, and each key takes about 100 bytes.
 func WithSessionKeys(n int) SessionOption {
 	return func(s *Session) { s.limit = max(1, n) }
 }
 
-// Session starts a session, which has nothing in common with others. It need not be closed.
+// Session starts a new, independent session. It does not need to be closed.
 func (c *Client) Session(opts ...SessionOption) *Session {
 	s := &Session{client: c, limit: defaultSessionKeys, keys: make(map[Key]*list.Element)}
 	for _, opt := range opts {
@@ -56,7 +56,7 @@ func (c *Client) Session(opts ...SessionOption) *Session {
 	return s
 }
 
-// Get is as [Client.Get], and never answers with less than the session has seen; [WithMinContext] has no effect.
+// Get is like [Client.Get], but never returns a state older than the session has seen. [WithMinContext] has no effect.
 func (s *Session) Get(ctx context.Context, bucket, key string, opts ...ReadOption) (GetResult, error) {
 	var result GetResult
 	err := s.do(ctx, operation{name: "get", key: Key{bucket, key}}, func(seen CausalContext) (_ CausalContext, err error) {
@@ -69,8 +69,8 @@ func (s *Session) Get(ctx context.Context, bucket, key string, opts ...ReadOptio
 	return result, err
 }
 
-// Put is as [Client.Put], and supersedes what the session has seen. [WithCausalContext] is refused; [WithBlindWrite]
-// counts only while the session knows nothing of the key.
+// Put is like [Client.Put], but supersedes the versions that the session has seen. It rejects [WithCausalContext].
+// [WithBlindWrite] applies only if the session has not seen the key.
 func (s *Session) Put(ctx context.Context, bucket, key string, value Value, opts ...PutOption) (*WriteResult, error) {
 	op := operation{name: "put", write: true, key: Key{bucket, key}}
 	if err := op.invalid(value); err != nil {
@@ -88,8 +88,8 @@ func (s *Session) Put(ctx context.Context, bucket, key string, value Value, opts
 	})
 }
 
-// Delete is as [Client.Delete], and deletes what the session has seen. [WithCausalContext] is refused;
-// [WithBlindWrite] counts only while the session knows nothing of the key.
+// Delete is like [Client.Delete], but deletes the versions that the session has seen. It rejects [WithCausalContext].
+// [WithBlindWrite] applies only if the session has not seen the key.
 func (s *Session) Delete(ctx context.Context, bucket, key string, opts ...DeleteOption) (*WriteResult, error) {
 	op := operation{name: "delete", write: true, key: Key{bucket, key}}
 	if err := op.invalid(Value{}); err != nil {
@@ -107,7 +107,8 @@ func (s *Session) Delete(ctx context.Context, bucket, key string, opts ...Delete
 	})
 }
 
-// Update is as [Client.Update]: it reads at least what the session has seen, and the session remembers the outcome.
+// Update is like [Client.Update], but never reads a state older than the session has seen. The session records the
+// result.
 func (s *Session) Update(
 	ctx context.Context, bucket, key string, change func(current *Value) (Change, error), opts ...UpdateOption,
 ) (*UpdateResult, error) {
@@ -141,8 +142,8 @@ func (s *Session) write(ctx context.Context, op operation, send func(seen Causal
 	return result, err
 }
 
-// do carries out one operation in its turn, with what the session has seen of the key, and remembers what it answers.
-// After an error without a context what was seen before still holds.
+// do waits for exclusive access to the key, calls once with the key's causal context, and stores the context that once
+// returns. If once fails without returning a context, the previous context is kept.
 func (s *Session) do(ctx context.Context, op operation, once func(seen CausalContext) (CausalContext, error)) error {
 	k := s.enter(op.key.normal())
 	defer s.leave(k)
@@ -196,5 +197,5 @@ func notBefore(seen CausalContext, opts []ReadOption) []ReadOption {
 }
 
 func contextInSession(op operation) error {
-	return invalidArgument(op, "context", "a session gives its own")
+	return invalidArgument(op, "context", "not allowed in a session, which supplies its own context")
 }

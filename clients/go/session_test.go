@@ -33,7 +33,7 @@ func TestSessionCarriesContexts(t *testing.T) {
 	}
 	puts := requests[*kindredv1.PutRequest](n)
 	if puts[0].GetBlind() != kindredv1.BlindWrite_BLIND_WRITE_ADD_SIBLING || contextOf(puts[0]) != "" {
-		t.Errorf("the first write of a key: %v", puts[0])
+		t.Errorf("first write of a key: %v", puts[0])
 	}
 	if contextOf(puts[1]) != "c2" {
 		t.Errorf("the write after the read has context %q", contextOf(puts[1]))
@@ -74,7 +74,7 @@ func TestSessionUpdates(t *testing.T) {
 	}
 }
 
-func TestSessionRemembersAnUpdateThatEndsInAConflict(t *testing.T) {
+func TestSessionRecordsContextOfConflictedUpdate(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = script[*kindredv1.GetRequest](t, says(absent("c1")), says(conflict("c3", "a", "b")), says(found("c4", "ab")))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 2))
@@ -94,7 +94,7 @@ func TestSessionRemembersAnUpdateThatEndsInAConflict(t *testing.T) {
 	}
 }
 
-func TestSessionKeepsWhatItKnowsAfterAFailure(t *testing.T) {
+func TestSessionKeepsContextAfterFailure(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onPut = script[*kindredv1.PutRequest](t,
 			held("c1", 1),
@@ -112,7 +112,7 @@ func TestSessionKeepsWhatItKnowsAfterAFailure(t *testing.T) {
 	}
 }
 
-func TestSessionRefusesContexts(t *testing.T) {
+func TestSessionRejectsExplicitContexts(t *testing.T) {
 	n := startNode(t, func(*fakeNode) {})
 	s := dialNodes(t, []*fakeNode{n}).Session()
 	causal := WithCausalContext(NewCausalContext([]byte("c")))
@@ -124,7 +124,7 @@ func TestSessionRefusesContexts(t *testing.T) {
 	}
 }
 
-func TestSessionForgetsTheKeyUsedLongestAgo(t *testing.T) {
+func TestSessionEvictsLeastRecentlyUsedKey(t *testing.T) {
 	n := startNode(t, func(*fakeNode) {})
 	s := dialNodes(t, []*fakeNode{n}).Session(WithSessionKeys(2))
 	for _, key := range []string{"a", "b", "a", "c", "a", "b"} {
@@ -132,18 +132,18 @@ func TestSessionForgetsTheKeyUsedLongestAgo(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want := []bool{false, false, true, false, true, false} // c drove out b.
+	want := []bool{false, false, true, false, true, false} // c evicted b.
 	for i, put := range requests[*kindredv1.PutRequest](n) {
 		if got := contextOf(put) != ""; got != want[i] {
 			t.Errorf("put %d of %s: known is %v, want %v", i, put.GetKey().GetKey(), got, want[i])
 		}
 	}
 	if len(s.keys) != 2 || s.used.Len() != 2 {
-		t.Errorf("%d keys are remembered, want 2", len(s.keys))
+		t.Errorf("the session tracks %d keys, want 2", len(s.keys))
 	}
 }
 
-func TestSessionOperationsOnOneKeyTakeTurns(t *testing.T) {
+func TestSessionSerializesOperationsPerKey(t *testing.T) {
 	var mu sync.Mutex
 	answered := 0
 	n := startNode(t, func(n *fakeNode) {
@@ -170,7 +170,7 @@ func TestSessionOperationsOnOneKeyTakeTurns(t *testing.T) {
 	all.Wait()
 }
 
-func TestSessionWaitingIsCancelled(t *testing.T) {
+func TestSessionWaitCanceled(t *testing.T) {
 	arrived, release := make(chan struct{}), make(chan struct{})
 	n := startNode(t, func(n *fakeNode) {
 		n.onPut = func(context.Context, *kindredv1.PutRequest) (*kindredv1.PutResponse, error) {

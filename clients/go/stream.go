@@ -15,16 +15,16 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// follow gives take the messages of one stream after another, until take has enough. open makes a call that goes on behind the
-// last message. A stream that breaks off is followed by another, through the next endpoint, until that has not worked for the
-// client's timeout.
+// follow passes each message of a resumable stream to take, until take returns false. open must start a stream that
+// resumes after the last message. If a stream breaks, follow reopens it on the next endpoint, and gives up if it cannot
+// do so within the client's timeout.
 func follow[Message any](
 	ctx context.Context, c *Client, op operation,
 	open func(context.Context, *endpoint) (grpc.ServerStreamingClient[Message], error), take func(*Message) (more bool),
 ) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// Nothing else would end a stream that has no end.
+	// A watch never ends on its own, so cancel the stream when the client is closed.
 	defer context.AfterFunc(c.ctx, cancel)()
 	if err := cmp.Or(c.closedError(), ctx.Err()); err != nil {
 		return notBegun(op, codeOf(err), err)
@@ -67,7 +67,7 @@ func follow[Message any](
 	}
 }
 
-// tokenText is a resume token as callers get it, and as the command line prints it.
+// tokenText encodes a resume token for callers, in the same format as the CLI.
 func tokenText(token []byte) string {
 	return base64.RawURLEncoding.EncodeToString(token)
 }
@@ -75,7 +75,7 @@ func tokenText(token []byte) string {
 func tokenBytes(op operation, text string) ([]byte, error) {
 	token, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(text, "="))
 	if err != nil {
-		return nil, invalidArgument(op, "resume_token", "is no token of a scan or a watch")
+		return nil, invalidArgument(op, "resume_token", "not a valid scan or watch resume token")
 	}
 	return token, nil
 }

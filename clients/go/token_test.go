@@ -17,9 +17,9 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// TestRenewedToken revokes tokens under a client that has the next one, and then under one that has none.
+// TestRenewedToken revokes tokens while a client is running, first with a replacement token available and then without.
 func TestRenewedToken(t *testing.T) {
-	// It has a certificate for 127.0.0.1.
+	// Borrow httptest's certificate for 127.0.0.1.
 	web := httptest.NewTLSServer(nil)
 	defer web.Close()
 	var valid, token atomic.Value
@@ -72,7 +72,7 @@ func TestRenewedToken(t *testing.T) {
 	valid.Store("fourth")
 	_, err := p.Get(t.Context(), "", "k").Result()
 	if e := asError(t, err); e.Code != codes.Unauthenticated || e.Attempts != 1 {
-		t.Errorf("a token that is not renewed: %+v", e)
+		t.Errorf("token that was not renewed: %+v", e)
 	}
 	if err := p.Close(); err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A Change is what the function given to [Client.Update] wants done: [Store], [Remove] or [Keep].
+// A Change is the action that a [Client.Update] callback returns: [Store], [Remove] or [Keep].
 type Change struct {
 	kind  changeKind
 	value Value
@@ -27,51 +27,51 @@ const (
 	remove
 )
 
-// Store puts a value.
+// Store returns a Change that writes value.
 func Store(value Value) Change { return Change{kind: store, value: value} }
 
-// Remove deletes the key.
+// Remove returns a Change that deletes the key.
 func Remove() Change { return Change{kind: remove} }
 
-// Keep writes nothing. Siblings stay as they are.
+// Keep returns a Change that writes nothing and leaves any siblings in place.
 func Keep() Change { return Change{} }
 
-// An UpdateResult is what an update left behind.
+// An UpdateResult is the result of [Client.Update].
 type UpdateResult struct {
-	// Value is the value of the key now, or nil if it is absent.
+	// Value is the key's resulting value, or nil if the key is absent.
 	Value *Value
-	// Context covers it.
+	// Context covers Value.
 	Context CausalContext
-	// VersionsHeld is how many versions the key held. More than 1: there is no [Resolver], or other updates are merging
-	// them, or time ran out and the next update will merge them.
+	// VersionsHeld is the number of versions that the key held. It is greater than 1 if there is no [Resolver], if
+	// another update is merging the siblings, or if time ran out and the next update will merge them.
 	VersionsHeld int
 }
 
-// An UpdateOption says how an update is carried out.
+// An UpdateOption configures one update.
 type UpdateOption interface {
 	applyToUpdate(*update)
 }
 
-// ResolvedBy resolves siblings with resolver, instead of the one that [WithResolver] set for the bucket.
+// ResolvedBy overrides the resolver that [WithResolver] set for the bucket.
 func ResolvedBy(resolver Resolver) UpdateOption {
 	return updateOption(func(u *update) { u.resolver = resolver })
 }
 
-// ReadingWith carries out the reads of an update with these options. Default: at [Quorum]. An update has to see all
-// versions as they are, whatever the client's [WithReadOptions] say: [WithoutData], and [WithConflictMode] for another
-// mode than [ReturnAll], are refused.
+// ReadingWith sets the options for an update's reads, which use [Quorum] by default. An update must see every version
+// in full, regardless of the client's [WithReadOptions]. It therefore rejects [WithoutData], and [WithConflictMode]
+// with any mode other than [ReturnAll].
 func ReadingWith(opts ...ReadOption) UpdateOption {
 	return updateOption(func(u *update) { u.readOptions = append(u.readOptions, opts...) })
 }
 
-// WritingWith carries out the writes of an update with these options. A request id would be the same for all of them,
-// so [WithRequestID] does not belong here.
+// WritingWith sets the options for an update's writes. Do not pass [WithRequestID], because all of the writes would
+// share one ID.
 func WritingWith(opts ...WriteOption) UpdateOption {
 	return updateOption(func(u *update) { u.writeOptions = append(u.writeOptions, opts...) })
 }
 
-// Expiring lets the values that an update stores expire: give [WithTTL], [WithExpireTime] or [WithKeptExpiry].
-// Default: as every put, after the default of the bucket.
+// Expiring sets the expiry of the value that an update stores. Pass [WithTTL], [WithExpireTime] or [WithKeptExpiry]. As
+// with any put, the default is the bucket's TTL.
 func Expiring(expiry PutOption) UpdateOption {
 	return updateOption(func(u *update) { u.expiry = expiry })
 }
@@ -80,24 +80,24 @@ type updateOption func(*update)
 
 func (f updateOption) applyToUpdate(u *update) { f(u) }
 
-// Update reads a key, calls change with its value (nil: absent), and writes what change returns with the context of
-// the read, so that nothing is lost that somebody else writes meanwhile. Siblings are merged by the bucket's
-// [Resolver], before change is called, and again after the write if it raced with another. Without a resolver,
-// siblings are a [*ConflictError] when they are read, and stay when the write makes them.
+// Update reads a key, calls change with its value (nil if absent), and writes the result with the read's causal
+// context, so concurrent writes are never lost. The bucket's [Resolver] merges siblings before change is called, and
+// again after the write if it raced with another. Without a resolver, Update returns a [*ConflictError] if it reads
+// siblings, and leaves in place any siblings that its own write creates.
 //
-// Any number of clients may update one key at the same time. Update tries again until the deadline of ctx, or without one
-// until the client's timeout ([WithTimeout]), which also bounds each read and write. When time runs out after the change was
-// written, Update succeeds, and the next update merges what is left.
+// Any number of clients can update a key concurrently. Update retries until the deadline of ctx or, if there is none,
+// until the client's timeout (see [WithTimeout]). That timeout also limits each read and write. If time runs out after
+// the change was written, Update succeeds and the next update merges the remaining siblings.
 //
-// change may be called again, but only after its write was certainly not applied. An error that it returns ends the
-// update, and is returned.
+// change may be called more than once, but only if its previous write was definitely not applied. If change returns an
+// error, Update stops and returns that error.
 func (c *Client) Update(
 	ctx context.Context, bucket, key string, change func(current *Value) (Change, error), opts ...UpdateOption,
 ) (*UpdateResult, error) {
 	return c.newUpdate(Key{bucket, key}, change, opts).run(ctx)
 }
 
-// An update is one call of [Client.Update].
+// An update is the state of one call to [Client.Update].
 type update struct {
 	client *Client
 	key    Key
@@ -108,14 +108,15 @@ type update struct {
 	writeOptions []WriteOption
 	expiry       PutOption
 
-	// left is how many writes may yet be made.
+	// left is the number of writes remaining.
 	left int
-	// deadline is when no other round may begin.
+	// deadline is the time after which no new read-modify-write cycle may start.
 	deadline time.Time
-	// races is how many rounds others have raced, and roundBegan is when the last round began.
+	// races counts the cycles that raced with another writer. roundBegan is the start time of the last cycle.
 	races      int
 	roundBegan time.Time
-	// versions and context are what was read last; after a write that was applied, nothing and the context of that.
+	// versions and context come from the last read. After a successful write, versions is nil and context is the
+	// write's context.
 	versions []Version
 	context  CausalContext
 }
@@ -169,7 +170,7 @@ func (u *update) run(ctx context.Context) (*UpdateResult, error) {
 	}
 }
 
-// pause waits a random time, longer after each race, so that writers that raced do not meet again. It returns false if
+// pause sleeps for a random time that grows with each race, so that writers don't collide again. It returns false if
 // there is no time left.
 func (u *update) pause(ctx context.Context) bool {
 	u.races++
@@ -177,7 +178,7 @@ func (u *update) pause(ctx context.Context) bool {
 	return delay < time.Until(u.deadline) && sleep(ctx, delay)
 }
 
-// refused returns an error for options under which an update would supersede what it has not seen.
+// refused returns an error if the read options would make the update supersede data that it has not seen.
 func (u *update) refused() error {
 	o := new(kindredv1.ReadOptions)
 	for _, opt := range u.readOptions {
@@ -186,21 +187,23 @@ func (u *update) refused() error {
 	op := operation{name: "update", write: true, key: u.key}
 	switch {
 	case o.GetOnConflict() != kindredv1.ConflictMode_CONFLICT_MODE_UNSPECIFIED && ConflictMode(o.GetOnConflict()) != ReturnAll:
-		return invalidArgument(op, "options.on_conflict", "an update reads all versions")
+		return invalidArgument(op, "options.on_conflict", "an update must read all versions")
 	case o.GetOmitData():
-		return invalidArgument(op, "options.omit_data", "an update reads the data")
+		return invalidArgument(op, "options.omit_data", "an update must read the data")
 	}
 	return nil
 }
 
-// completely is the last option of every read, over the client's defaults.
+// completely is applied last to a read, so that it returns all versions and their data regardless of the client's
+// defaults.
 var completely = readOption(func(o *kindredv1.ReadOptions) {
 	o.OnConflict = kindredv1.ConflictMode_CONFLICT_MODE_RETURN_ALL
 	o.OmitData = false
 })
 
-// settle resolves what raced with a write that has been applied, unless another writer has seen that write: then that
-// writer resolves. So some update always finishes, and the last one leaves one version.
+// settle merges the siblings that raced with an applied write. If another writer has already seen that write, merging
+// is left to that writer. This guarantees that some update always finishes, and that the last one leaves a single
+// version.
 func (u *update) settle(ctx context.Context, written Change, result *WriteResult) (*UpdateResult, error) {
 	updated := &UpdateResult{Context: result.Context, VersionsHeld: result.VersionsHeld}
 	if written.kind == store {
@@ -208,7 +211,7 @@ func (u *update) settle(ctx context.Context, written Change, result *WriteResult
 	}
 	dot := result.Dot
 	for updated.VersionsHeld > 1 && u.resolver != nil {
-		// The pause lets one of the updates that raced each other resolve for all of them.
+		// Pausing lets one of the racing updates merge on behalf of all of them.
 		if !u.pause(ctx) {
 			if errors.Is(ctx.Err(), context.Canceled) {
 				return nil, u.conflict(true, ctx.Err())
@@ -230,7 +233,7 @@ func (u *update) settle(ctx context.Context, written Change, result *WriteResult
 			return nil, u.conflict(true, nil)
 		}
 		u.left--
-		// The siblings have their expiry already, and the merged value takes that of the latest.
+		// The merged value inherits the latest expiry of the siblings.
 		u.expiry = WithKeptExpiry()
 		resolved := Remove()
 		if merged != nil {
@@ -250,13 +253,13 @@ func (u *update) settle(ctx context.Context, written Change, result *WriteResult
 	return updated, nil
 }
 
-// timedOut tells whether a read or write ended because its time was over.
+// timedOut reports whether a read or write exceeded its deadline.
 func timedOut(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Code == codes.DeadlineExceeded
 }
 
-// read returns the value of the key, merged, or nil; and keeps what it read.
+// read returns the key's merged value, or nil if it is absent. It saves the versions and context in u.
 func (u *update) read(ctx context.Context, more ...ReadOption) (*Value, error) {
 	u.roundBegan = time.Now()
 	opts := append(u.readOptions[:len(u.readOptions):len(u.readOptions)], more...)
@@ -286,7 +289,7 @@ func (u *update) read(ctx context.Context, more ...ReadOption) (*Value, error) {
 	}
 }
 
-// write carries out a change. When it is applied, what was read before holds no longer.
+// write executes a change. If it succeeds, the versions from the last read are stale and are discarded.
 func (u *update) write(ctx context.Context, change Change) (*WriteResult, error) {
 	result, err := u.send(ctx, change)
 	if err == nil {
@@ -313,7 +316,8 @@ func (u *update) send(ctx context.Context, change Change) (*WriteResult, error) 
 	return u.client.put(ctx, u.key, change.value, opts)
 }
 
-// conflict is what is left when the update gives up. A conflict that was found on the way is told as one.
+// conflict returns the error for an update that gives up. If cause is itself a ConflictError, it is flattened rather
+// than nested.
 func (u *update) conflict(applied bool, cause error) error {
 	var found *ConflictError
 	if errors.As(cause, &found) {
@@ -322,7 +326,7 @@ func (u *update) conflict(applied bool, cause error) error {
 	return &ConflictError{Key: u.key, Versions: u.versions, Context: u.context, Applied: applied, cause: cause}
 }
 
-// lostRace tells whether a write was certainly not applied, because of what others wrote.
+// lostRace reports whether a write was definitely not applied because of a concurrent write.
 func lostRace(err error) bool {
 	var e *Error
 	if !errors.As(err, &e) || e.Outcome != OutcomeNotApplied {

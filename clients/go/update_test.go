@@ -12,7 +12,7 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// appending returns a change that appends text to what is there, and counts its calls.
+// appending returns a change function that appends text to the current value and counts its calls.
 func appending(text string, calls *int) func(*Value) (Change, error) {
 	return func(current *Value) (Change, error) {
 		*calls++
@@ -23,7 +23,7 @@ func appending(text string, calls *int) func(*Value) (Change, error) {
 	}
 }
 
-// joining is a resolver for these tests: all values, in the order of their dots.
+// joining is a test resolver that joins all values in dot order.
 func joining(siblings []Version) (*Value, error) {
 	var joined Value
 	for _, v := range siblings {
@@ -61,7 +61,7 @@ func TestUpdateWritesWithTheContextOfItsRead(t *testing.T) {
 	}
 }
 
-func TestUpdateResolvesWhatItReads(t *testing.T) {
+func TestUpdateResolvesSiblingsOnRead(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = script[*kindredv1.GetRequest](t, says(conflict("c1", "a", "b")))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 1))
@@ -77,7 +77,7 @@ func TestUpdateResolvesWhatItReads(t *testing.T) {
 	}
 }
 
-func TestUpdateResolvesWhatRacedWithItsWrite(t *testing.T) {
+func TestUpdateResolvesSiblingsAfterWrite(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = script[*kindredv1.GetRequest](t, says(absent("c1")), says(conflict("c3", "x", "y")))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 2), held("c4", 1))
@@ -92,14 +92,14 @@ func TestUpdateResolvesWhatRacedWithItsWrite(t *testing.T) {
 		t.Errorf("got %+v after %d calls", result, calls)
 	}
 	if again := requests[*kindredv1.GetRequest](n)[1]; string(again.GetOptions().GetMinContext()) != "c2" {
-		t.Errorf("read again with %v", again.GetOptions())
+		t.Errorf("reread with %v", again.GetOptions())
 	}
 	if resolved := requests[*kindredv1.PutRequest](n)[1]; contextOf(resolved) != "c3" {
 		t.Errorf("resolved with context %q", contextOf(resolved))
 	}
 }
 
-func TestUpdateLeavesARaceAloneWithoutAResolver(t *testing.T) {
+func TestUpdateWithoutAResolverKeepsNewSiblings(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 2))
 	})
@@ -128,7 +128,7 @@ func TestUpdateWithoutAResolverReportsSiblings(t *testing.T) {
 	}
 }
 
-func TestUpdateStartsAgainAfterALostRace(t *testing.T) {
+func TestUpdateRetriesAfterLostRace(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = script[*kindredv1.GetRequest](t, says(found("c1", "a")), says(found("c2", "b")))
 		n.onPut = script[*kindredv1.PutRequest](t,
@@ -146,7 +146,7 @@ func TestUpdateStartsAgainAfterALostRace(t *testing.T) {
 	}
 }
 
-func TestUpdateIsNotRepeatedIfItMayHaveBeenApplied(t *testing.T) {
+func TestUpdateIsNotRetriedAfterUnknownOutcome(t *testing.T) {
 	n := startNode(t, alwaysPut(failing(codes.FailedPrecondition, unknown(ReasonTooManySiblings))))
 	c := dialNodes(t, []*fakeNode{n})
 	calls := 0
@@ -156,7 +156,7 @@ func TestUpdateIsNotRepeatedIfItMayHaveBeenApplied(t *testing.T) {
 	}
 }
 
-func TestUpdateIsBounded(t *testing.T) {
+func TestUpdateLimitsAttempts(t *testing.T) {
 	n := startNode(t, alwaysPut(failing(codes.FailedPrecondition, notApplied(ReasonTooManySiblings))))
 	c := dialNodes(t, []*fakeNode{n}, WithUpdateAttempts(3))
 	calls := 0
@@ -167,7 +167,7 @@ func TestUpdateIsBounded(t *testing.T) {
 	}
 }
 
-func TestUpdateThatRacesOnIsBounded(t *testing.T) {
+func TestUpdateLimitsMergeAttempts(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = script[*kindredv1.GetRequest](t,
 			says(absent("c0")), says(conflict("c2", "a", "b")), says(conflict("c4", "a", "b")), says(conflict("c6", "d", "e", "f")))
@@ -182,7 +182,7 @@ func TestUpdateThatRacesOnIsBounded(t *testing.T) {
 	}
 }
 
-func TestUpdateLeavesTheRestToAWriterThatHasSeenIt(t *testing.T) {
+func TestUpdateLeavesMergingToLaterWriter(t *testing.T) {
 	merged := conflict("c3", "xz", "y")
 	merged.Versions[0].Clock = &kindredv1.VectorClock{Entries: []*kindredv1.Dot{{Replica: 7, Epoch: 1, Counter: 5}}}
 	n := startNode(t, func(n *fakeNode) {
@@ -236,7 +236,7 @@ func TestUpdateRemovesAndKeeps(t *testing.T) {
 	}
 }
 
-func TestUpdateReturnsTheErrorOfChange(t *testing.T) {
+func TestUpdateReturnsCallbackError(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) { n.onPut = script[*kindredv1.PutRequest, *kindredv1.PutResponse](t) })
 	c := dialNodes(t, []*fakeNode{n})
 	refused := fmt.Errorf("no")
@@ -246,7 +246,7 @@ func TestUpdateReturnsTheErrorOfChange(t *testing.T) {
 	}
 }
 
-func TestUpdateThatCannotReadWhatRacedHasTheContextOfItsWrite(t *testing.T) {
+func TestUpdateReturnsWriteContextIfRereadFails(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = script[*kindredv1.GetRequest](t, says(found("c1", "a")),
 			fails[*kindredv1.GetResponse](failing(codes.FailedPrecondition, &kindredv1.ErrorDetail{})))
@@ -261,7 +261,7 @@ func TestUpdateThatCannotReadWhatRacedHasTheContextOfItsWrite(t *testing.T) {
 	}
 }
 
-func TestUpdateReadsAllVersionsWhateverTheDefaults(t *testing.T) {
+func TestUpdateReadsAllVersionsDespiteDefaults(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = script[*kindredv1.GetRequest](t, says(absent("c1")), says(conflict("c3", "x", "y")))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 2), held("c4", 1))
@@ -278,7 +278,7 @@ func TestUpdateReadsAllVersionsWhateverTheDefaults(t *testing.T) {
 	}
 }
 
-func TestUpdateRefusesToReadLess(t *testing.T) {
+func TestUpdateRejectsPartialReadOptions(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = script[*kindredv1.GetRequest, *kindredv1.GetResponse](t)
 	})
@@ -292,7 +292,7 @@ func TestUpdateRefusesToReadLess(t *testing.T) {
 	}
 }
 
-func TestUpdateKeepsTheExpiryOfWhatRaced(t *testing.T) {
+func TestUpdateKeepsSiblingExpiry(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = script[*kindredv1.GetRequest](t, says(absent("c1")), says(conflict("c3", "x", "y")))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 2), held("c4", 1))

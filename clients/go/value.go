@@ -15,12 +15,12 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A Key names one record: a key inside a bucket, or inside a group of keys in it.
+// A Key identifies one record in a bucket or key group.
 type Key struct {
-	// Bucket is the name of the bucket; empty means "default". "bucket/group" means a group in it: no bucket's name has a slash, and
-	// the group may have more of them.
+	// Bucket is the bucket name, or empty for "default". Use "bucket/group" to select a key group. Bucket names cannot
+	// contain a slash, but group names can.
 	Bucket string
-	// Key has 1 to 1,024 bytes, any content; it need not be UTF-8.
+	// Key is 1 to 1,024 arbitrary bytes. It does not need to be valid UTF-8.
 	Key string
 }
 
@@ -32,8 +32,8 @@ func (k Key) proto() *kindredv1.Key {
 	return &kindredv1.Key{Bucket: bucket, Group: []byte(group), GroupKey: []byte(k.Key)}
 }
 
-// place splits Bucket. With nothing behind the slash, the server refuses the name. Without that, a program that forgot the group would
-// meet the keys that have none.
+// place splits Bucket into a bucket name and a group. A trailing slash with no group stays in the name, so that the
+// server rejects it. Otherwise, a program that accidentally passed an empty group would access the ungrouped keys.
 func (k Key) place() (bucket, group string) {
 	bucket, group, _ = strings.Cut(k.Bucket, "/")
 	if group == "" {
@@ -42,13 +42,13 @@ func (k Key) place() (bucket, group string) {
 	return bucket, group
 }
 
-// bucketName is the bucket without a group, with its default.
+// bucketName returns the bucket name without the group, or "default" if it is empty.
 func (k Key) bucketName() string {
 	bucket, _ := k.place()
 	return cmp.Or(bucket, "default")
 }
 
-// normal is the key with the one name of its bucket and group that all others of them have.
+// normal returns the key in canonical form, so that equivalent keys compare equal.
 func (k Key) normal() Key {
 	if _, group := k.place(); group != "" {
 		return Key{k.bucketName() + "/" + group, k.Key}
@@ -56,7 +56,7 @@ func (k Key) normal() Key {
 	return Key{k.bucketName(), k.Key}
 }
 
-// nameOf is the key as callers name it, beside its bucket or group.
+// nameOf returns the key's name within its bucket or group.
 func nameOf(k *kindredv1.Key) string {
 	if k.GetGroupKey() != nil {
 		return string(k.GetGroupKey())
@@ -64,16 +64,17 @@ func nameOf(k *kindredv1.Key) string {
 	return string(k.GetKey())
 }
 
-// A Value is what a client stores under a key. The zero Value stores zero bytes.
+// A Value is the content stored under a key. The zero Value stores zero bytes.
 //
-// The client keeps no reference to Data and Metadata once a call has returned, and never changes them. What
-// an answer holds belongs to the caller.
+// The client never modifies Data or Metadata, and does not retain them after a call returns. The caller owns the values
+// in results.
 type Value struct {
-	// Data is the content: any bytes, up to 1 MiB unless the bucket allows less.
+	// Data holds arbitrary bytes, up to 1 MiB unless the bucket sets a lower limit.
 	Data []byte
-	// ContentType says what the content is, for example "application/json". The store never interprets it.
+	// ContentType describes Data, for example "application/json". Kindred never interprets it.
 	ContentType string
-	// Metadata are small facts about the value, at most 4 KiB with ContentType. The store never interprets them.
+	// Metadata holds application-defined attributes, which Kindred never interprets. Metadata and ContentType together
+	// are limited to 4 KiB.
 	Metadata map[string]string
 }
 
@@ -85,8 +86,8 @@ func valueFromProto(v *kindredv1.Value) Value {
 	return Value{Data: v.GetData(), ContentType: v.GetContentType(), Metadata: v.GetMetadata()}
 }
 
-// invalidUTF8 names the field that protobuf would refuse to encode, or is empty. All other limits are the
-// server's to check.
+// invalidUTF8 returns the name of a field that protobuf cannot encode, or "" if there is none. The server checks all
+// other limits.
 func (v Value) invalidUTF8() string {
 	if !utf8.ValidString(v.ContentType) {
 		return "value.content_type"
@@ -99,18 +100,17 @@ func (v Value) invalidUTF8() string {
 	return ""
 }
 
-// A Dot names one write. It is given by the replica that coordinated the write, and never used again.
-// Dots are comparable.
+// A Dot uniquely identifies one write. The coordinating replica assigns it and never reuses it. Dots are comparable.
 type Dot struct {
-	// Replica is the random id of the replica's data store.
+	// Replica is the random ID of the replica's store.
 	Replica uint64
-	// Epoch is renewed whenever the replica cannot prove that it remembers what it wrote under this key.
+	// Epoch changes whenever the replica cannot prove that it remembers its earlier writes to this key.
 	Epoch uint32
-	// Counter counts the writes of one key, replica and epoch without gaps, from 1.
+	// Counter numbers the writes for one key, replica and epoch consecutively, starting at 1.
 	Counter uint64
 }
 
-// Compare orders dots by replica, epoch and counter. The order means nothing in time; it is the same everywhere.
+// Compare orders dots by replica, epoch and counter. The order is the same everywhere, but is unrelated to time.
 func (d Dot) Compare(other Dot) int {
 	switch {
 	case d == other:
@@ -140,12 +140,12 @@ func dotFromProto(d *kindredv1.Dot) Dot {
 	return Dot{Replica: d.GetReplica(), Epoch: d.GetEpoch(), Counter: d.GetCounter()}
 }
 
-// A VectorClock says which writes somebody had seen: an entry (replica, epoch, n) stands for the counters 1
-// to n. Entries are sorted, at most one for each replica and epoch.
+// A VectorClock summarizes a set of writes. An entry (replica, epoch, n) covers counters 1 through n. Entries are
+// sorted, and there is at most one per replica and epoch.
 type VectorClock []Dot
 
-// Covers reports whether the clock includes the write that dot names. Version x came before version y if and
-// only if y.Clock covers x.Dot; if neither clock covers the other's dot, the writes raced.
+// Covers reports whether the clock includes the write identified by dot. Version x happened before version y if and
+// only if y.Clock covers x.Dot. If neither clock covers the other's dot, the writes are concurrent.
 func (c VectorClock) Covers(dot Dot) bool {
 	for _, entry := range c {
 		if entry.Replica == dot.Replica && entry.Epoch == dot.Epoch {
@@ -157,18 +157,18 @@ func (c VectorClock) Covers(dot Dot) bool {
 
 // A Version is one of the concurrent versions ("siblings") of a key.
 type Version struct {
-	// Value is what was put; the zero Value if Deleted.
+	// Value is the stored value. It is the zero Value if Deleted is true.
 	Value Value
-	// Deleted is true for a delete, or an expired value, that raced the other versions.
+	// Deleted is true for a deletion or expired value that is concurrent with the other versions.
 	Deleted bool
-	// Dot names the write that made this version.
+	// Dot identifies the write that created this version.
 	Dot Dot
-	// Clock is what the writer had seen, without this write.
+	// Clock covers the writes that the writer had seen, excluding this write.
 	Clock VectorClock
-	// WrittenAt is when the version was made, by the hybrid logical clock of the coordinating replica. It never
-	// orders versions of which one writer had seen the other.
+	// WrittenAt is when the version was created, according to the coordinating replica's hybrid logical clock. It is
+	// never used to order causally related versions.
 	WrittenAt time.Time
-	// ExpireTime is when the version stops being served; zero: never.
+	// ExpireTime is when the version expires, or zero if it never does.
 	ExpireTime time.Time
 }
 
@@ -191,17 +191,17 @@ func versionFromProto(v *kindredv1.Version) Version {
 	return version
 }
 
-// A CausalContext is what a client has seen of one key, as an opaque token from an answer. Given to a write it
-// supersedes exactly that; given to a read with [WithMinContext] the answer includes at least that. It is valid
-// for its own key of its own cluster only. The zero CausalContext is no context.
+// A CausalContext is an opaque token that records which versions of a key a client has seen. A write with the context
+// supersedes exactly those versions, and a read with [WithMinContext] reflects at least those versions. A context is
+// valid only for the key and cluster that it came from. The zero value means no context.
 //
-// It may be stored and passed on: [CausalContext.Bytes] and [NewCausalContext], or as text in JSON and headers.
+// To store or transmit a context, use [CausalContext.Bytes] and [NewCausalContext], or its text form for JSON and
+// headers.
 type CausalContext struct {
 	token []byte
 }
 
-// NewCausalContext returns the context whose [CausalContext.Bytes] were token. Whether it is a valid one, the
-// server finds out.
+// NewCausalContext restores a context from the result of [CausalContext.Bytes]. Only the server validates it.
 func NewCausalContext(token []byte) CausalContext {
 	return CausalContext{token: bytes.Clone(token)}
 }
@@ -209,13 +209,13 @@ func NewCausalContext(token []byte) CausalContext {
 // Bytes returns a copy of the token, at most 4 KiB.
 func (c CausalContext) Bytes() []byte { return bytes.Clone(c.token) }
 
-// IsZero reports whether c is no context at all.
+// IsZero reports whether c is the empty context.
 func (c CausalContext) IsZero() bool { return len(c.token) == 0 }
 
 // String returns the token in base64.
 func (c CausalContext) String() string { return base64.StdEncoding.EncodeToString(c.token) }
 
-// MarshalText implements [encoding.TextMarshaler]: base64.
+// MarshalText implements [encoding.TextMarshaler] using base64.
 func (c CausalContext) MarshalText() ([]byte, error) {
 	return base64.StdEncoding.AppendEncode(nil, c.token), nil
 }
@@ -230,34 +230,34 @@ func (c *CausalContext) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// A RequestID names one logical write, through however many attempts: with the same id it counts once. The
-// client gives every write a random one; see [WithRequestID].
+// A RequestID identifies one logical write across all of its attempts, so that the write is applied once. By default,
+// the client gives every write a random ID. See [WithRequestID].
 type RequestID [16]byte
 
-// NewRequestID returns a random id.
+// NewRequestID returns a random ID.
 func NewRequestID() RequestID {
 	var id RequestID
-	rand.Read(id[:]) // Never fails: crypto/rand ends the program first.
+	rand.Read(id[:]) // Never returns an error; crypto/rand crashes the program instead.
 	return id
 }
 
-// ParseRequestID returns the id that has these bytes, of which there must be exactly 16.
+// ParseRequestID converts b to a RequestID. b must be exactly 16 bytes long.
 func ParseRequestID(b []byte) (RequestID, error) {
 	var id RequestID
 	if len(b) != len(id) {
-		message := fmt.Sprintf("must have %d bytes, not %d", len(id), len(b))
+		message := fmt.Sprintf("must be %d bytes, got %d", len(id), len(b))
 		return id, invalidArgument(operation{name: "request id", write: true}, "options.request_id", message)
 	}
 	return RequestID(b), nil
 }
 
-// item returns the id of one item of the batch that has this one: the index, exclusive-or the last four bytes. The
-// server makes it likewise, so a batch that is given its id again counts once, item by item, even if sent in parts.
+// item derives the ID of a batch item by XORing its index into the last four bytes of the batch's ID. The server
+// derives IDs the same way, so each item is applied once even if the batch is retried in parts.
 func (id RequestID) item(index int) RequestID {
 	last := id[len(id)-4:]
 	binary.BigEndian.PutUint32(last, binary.BigEndian.Uint32(last)^uint32(index))
 	return id
 }
 
-// String returns the id in hexadecimal.
+// String returns the ID in hexadecimal.
 func (id RequestID) String() string { return hex.EncodeToString(id[:]) }

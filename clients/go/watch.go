@@ -10,12 +10,12 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A WatchOption says what is followed, and how.
+// A WatchOption configures a [Watch].
 type WatchOption interface {
 	applyToWatch(*watchSettings)
 }
 
-// A ReadWatchOption is good for reads, scans and watches.
+// A ReadWatchOption applies to reads, scans and watches.
 type ReadWatchOption interface {
 	ReadOption
 	WatchOption
@@ -29,12 +29,12 @@ type watchSettings struct {
 	token    string
 }
 
-// WithKey follows one key, in place of a range, or of the whole bucket or group.
+// WithKey watches a single key instead of a range, group or bucket.
 func WithKey(key string) WatchOption {
 	return watchOption(func(s *watchSettings) { s.key = &key })
 }
 
-// WithIncludeCurrent has a watch tell first what there is, and again after every gap.
+// WithIncludeCurrent makes a watch deliver the current state of all its keys at the start and after every gap.
 func WithIncludeCurrent() WatchOption {
 	return watchOption(func(s *watchSettings) { s.request.IncludeCurrent = true })
 }
@@ -47,31 +47,33 @@ type withoutData struct{ readOption }
 
 func (withoutData) applyToWatch(s *watchSettings) { s.request.OmitData = true }
 
-// A WatchEvent is a [*KeyChange], a [*Gap] or a [*Synced], to be told apart by a type switch.
+// A WatchEvent is a [*KeyChange], a [*Gap] or a [*Synced]. Use a type switch to distinguish them.
 type WatchEvent interface{ isWatchEvent() }
 
-// A KeyChange tells what a key holds now, siblings included: [*Absent] if it was deleted. Not each state in between is told, and
-// one may be told twice.
+// A KeyChange reports a key's current state, including siblings. State is [*Absent] if the key was deleted. A watch may
+// skip intermediate states, and may deliver a state twice.
 type KeyChange struct {
 	Key   string
 	State GetResult
-	// Told again, because another replica is followed now: you may have had newer states of the key.
+	// Replayed is true if the change was redelivered because the watch switched to another replica. You may already
+	// have seen a newer state of the key.
 	Replayed bool
 }
 
-// A Gap says that changes before it may be missing. [WithIncludeCurrent], all that exists follows, and what has not come again
-// until [*Synced] is gone. Without, read the keys once [*Synced] has come.
+// A Gap means that earlier changes may have been missed. With [WithIncludeCurrent], the watch then redelivers every
+// existing key, and any key that is not redelivered before [*Synced] is gone. Without that option, reread the keys
+// after [*Synced].
 type Gap struct{}
 
-// Synced comes once after the beginning, and after every gap. Whatever was written before, and has not come, is shown by every
-// read at [Quorum].
+// Synced is delivered once after the watch starts, and once after every gap. Any earlier write that the watch has not
+// delivered is visible to every read at [Quorum].
 type Synced struct{}
 
 func (*KeyChange) isWatchEvent() {}
 func (*Gap) isWatchEvent()       {}
 func (*Synced) isWatchEvent()    {}
 
-// A Watch follows what changes. Only one goroutine may use it at a time.
+// A Watch streams changes to keys. It is not safe for concurrent use.
 type Watch struct {
 	client        *Client
 	request       *kindredv1.WatchRequest
@@ -79,7 +81,7 @@ type Watch struct {
 	completeUntil time.Time
 }
 
-// Watch follows what changes in a key, a range, a group or a bucket, whoever changes it:
+// Watch returns a watch of the changes that any client makes to a key, range, group or bucket:
 //
 //	for event, err := range client.Watch("default", kindred.WithPrefix("order/")).All(ctx) {
 func (c *Client) Watch(bucket string, opts ...WatchOption) *Watch {
@@ -94,7 +96,7 @@ func (c *Client) Watch(bucket string, opts ...WatchOption) *Watch {
 	} else {
 		s.request.Target = &kindredv1.WatchRequest_Key{Key: Key{bucket, *s.key}.proto()}
 		if s.hasRange {
-			w.refused = invalidArgument(op, "target", "give a key or a range, not both")
+			w.refused = invalidArgument(op, "target", "specify a key or a range, not both")
 		}
 	}
 	if token, err := tokenBytes(op, s.token); err != nil {
@@ -105,8 +107,9 @@ func (c *Client) Watch(bucket string, opts ...WatchOption) *Watch {
 	return w
 }
 
-// All yields what happens, until the loop is left or ctx ends. When a node dies, the watch goes on through another one, and fails
-// once that has not worked for the client's [WithTimeout]. Another loop goes on from [Watch.ResumeToken].
+// All yields events until the loop exits or ctx is done. If a node fails, the watch resumes on another node, and it
+// gives up if it cannot resume within the client's timeout (see [WithTimeout]). A later loop continues from
+// [Watch.ResumeToken].
 func (w *Watch) All(ctx context.Context) iter.Seq2[WatchEvent, error] {
 	return func(yield func(WatchEvent, error) bool) {
 		err := w.refused
@@ -150,10 +153,10 @@ func eventsOf(m *kindredv1.WatchResponse) []WatchEvent {
 	return events
 }
 
-// ResumeToken goes on behind the events that the loop is done with: [WithResumeToken], in another watch and through any node. The
-// last ones may come again.
+// ResumeToken returns the position after the events that the loop has processed. Pass it to [WithResumeToken] to
+// continue in another watch, through any node. The most recent events may be delivered again.
 func (w *Watch) ResumeToken() string { return tokenText(w.request.GetResumeToken()) }
 
-// CompleteUntil is the time until which every write that any replica had taken has come: mostly 10 to 20 s ago. Zero: not known
-// yet.
+// CompleteUntil returns the time up to which the watch has delivered every write that any replica accepted. It is
+// typically 10 to 20 seconds in the past, and is zero until it is known.
 func (w *Watch) CompleteUntil() time.Time { return w.completeUntil }

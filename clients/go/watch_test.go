@@ -16,14 +16,14 @@ import (
 
 type watchStream = grpc.ServerStreamingServer[kindredv1.WatchResponse]
 
-func TestWatchTellsWhatHappensAndGoesOn(t *testing.T) {
+func TestWatchDeliversEventsAndResumes(t *testing.T) {
 	changes := []*kindredv1.KeyChange{{Key: &kindredv1.Key{Key: []byte("a")}, State: absent("context"), Replayed: true}}
 	n := startNode(t, func(n *fakeNode) {
 		n.onWatch = func(r *kindredv1.WatchRequest, stream watchStream) error {
 			if len(r.GetResumeToken()) == 0 {
 				return errors.Join(
 					stream.Send(&kindredv1.WatchResponse{ResumeToken: []byte("begun")}),
-					stream.Send(&kindredv1.WatchResponse{Synced: true, ResumeToken: []byte("in step")}),
+					stream.Send(&kindredv1.WatchResponse{Synced: true, ResumeToken: []byte("synced")}),
 					failing(codes.Unavailable, notApplied(ReasonNodeDraining)),
 				)
 			}
@@ -55,15 +55,15 @@ func TestWatchTellsWhatHappensAndGoesOn(t *testing.T) {
 		t.Errorf("%+v", watch)
 	}
 	sent := requests[*kindredv1.WatchRequest](n)
-	if len(sent) != 2 || string(sent[1].GetResumeToken()) != "in step" {
-		t.Fatalf("asked %v", sent)
+	if len(sent) != 2 || string(sent[1].GetResumeToken()) != "synced" {
+		t.Fatalf("got requests %v", sent)
 	}
 	if r := sent[0]; string(r.GetKey().GetKey()) != "a" || !r.GetIncludeCurrent() || !r.GetOmitData() {
-		t.Errorf("asked %v", r)
+		t.Errorf("got request %v", r)
 	}
 }
 
-func TestWatchEndsWithItsContextAndItsClient(t *testing.T) {
+func TestWatchEndsOnCancelOrClientClose(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onWatch = func(_ *kindredv1.WatchRequest, stream watchStream) error {
 			err := stream.Send(&kindredv1.WatchResponse{Synced: true})

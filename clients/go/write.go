@@ -6,47 +6,49 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// A WriteResult is the answer to a put or delete.
+// A WriteResult is the result of a put or delete.
 type WriteResult struct {
-	// Context covers this write and what it superseded. Give it to the next write of the key, or to a read with
-	// [WithMinContext] to read this write back at any level.
+	// Context covers this write and the versions that it superseded. Pass it to the next write of the key, or to
+	// [WithMinContext] to read this write back at any consistency level.
 	Context CausalContext
-	// Dot names the version that this write made.
+	// Dot identifies the version that this write created.
 	Dot Dot
-	// VersionsHeld is how many versions the coordinating replica held right after this write. More than 1: writes
-	// raced, so read and resolve; [Client.Update] does. 0: not known.
+	// VersionsHeld is the number of versions on the coordinating replica right after this write, or 0 if unknown. If it
+	// is greater than 1, the key has siblings. Read and merge them, or use [Client.Update].
 	VersionsHeld int
 	Report       WriteReport
-	// Revision is what this write has made of the key's revision. 0: the bucket is not linearizable.
+	// Revision is the key's revision after this write. It is 0 if the bucket is not linearizable.
 	Revision uint64
 }
 
-// A TouchResult is the answer to a touch.
+// A TouchResult is the result of a touch.
 type TouchResult struct {
-	// Applied is false when the key was absent: nothing was written.
+	// Applied is false if the key was absent, in which case nothing was written.
 	Applied bool
-	// Context covers what is stored now.
+	// Context covers the stored versions after the touch.
 	Context CausalContext
-	// Report is zero when not applied.
+	// Report is zero if Applied is false.
 	Report WriteReport
 }
 
-// A WriteReport says how far a write had come when the client was answered. It goes on to all replicas afterwards.
+// A WriteReport describes a write's progress when the response was sent. Replication to the remaining replicas
+// continues afterward.
 type WriteReport struct {
-	// Achieved is the level that was met; BucketConsistency if a number of replicas was requested.
+	// Achieved is the consistency level that was met, or BucketConsistency if the write used [WithReplicas].
 	Achieved Consistency
-	// Acked replicas had acknowledged, Synced of them after an fsync, and Hinted hints were stored durably.
+	// Acked is the number of replicas that acknowledged the write, and Synced is how many of them had fsynced it.
+	// Hinted is the number of hints that were stored durably.
 	Acked, Hinted, Synced int
-	// Replayed tells that the request id was known already: this is the answer of the earlier write.
+	// Replayed is true if the request ID had been seen before, so this is the result of the original write.
 	Replayed bool
-	// Coordinator is the id of the node that coordinated the write.
+	// Coordinator is the ID of the node that coordinated the write.
 	Coordinator string
-	// TopologyEpoch is the version of the cluster layout that decided which replicas were written.
+	// TopologyEpoch is the cluster map version that was used to choose the replicas.
 	TopologyEpoch uint64
 }
 
-// Put stores a value. With [WithCausalContext] it supersedes exactly what that context has seen, and what raced
-// with it stays beside it as a sibling; without, see [WithBlindWrite].
+// Put stores a value. With [WithCausalContext], it supersedes exactly the versions that the context covers, and
+// concurrent versions remain as siblings. For puts without a context, see [WithBlindWrite].
 func (c *Client) Put(ctx context.Context, bucket, key string, value Value, opts ...PutOption) (*WriteResult, error) {
 	return c.put(ctx, Key{bucket, key}, value, opts)
 }
@@ -69,7 +71,8 @@ func (c *Client) sendPut(ctx context.Context, op operation, request *kindredv1.P
 	return putResultFromProto(response), nil
 }
 
-// Delete deletes a key. A value that raced the delete survives it. It is no error if the key is absent.
+// Delete deletes a key. A value written concurrently with the delete survives it. Deleting an absent key is not an
+// error.
 func (c *Client) Delete(ctx context.Context, bucket, key string, opts ...DeleteOption) (*WriteResult, error) {
 	return c.delete(ctx, Key{bucket, key}, opts)
 }
@@ -92,8 +95,8 @@ func (c *Client) sendDelete(ctx context.Context, op operation, request *kindredv
 	return deleteResultFromProto(response), nil
 }
 
-// Touch changes when a key expires, and nothing else about it: give [WithTTL], [WithExpireTime] or
-// [WithoutExpiry]. A key that holds siblings cannot be touched: [ErrConflict].
+// Touch changes a key's expiry and nothing else. Pass [WithTTL], [WithExpireTime] or [WithoutExpiry]. Touch fails with
+// [ErrConflict] if the key has siblings.
 func (c *Client) Touch(ctx context.Context, bucket, key string, opts ...TouchOption) (*TouchResult, error) {
 	op := operation{name: "touch", write: true, key: Key{bucket, key}}
 	if err := op.invalid(Value{}); err != nil {
@@ -145,7 +148,7 @@ func (c *Client) writeOptions() *kindredv1.WriteOptions {
 	return o
 }
 
-// ensureRequestID makes the write one that counts once, however often it is sent.
+// ensureRequestID assigns a random request ID if the write has none, which makes retries idempotent.
 func ensureRequestID(o *kindredv1.WriteOptions) {
 	if o.RequestId == nil {
 		id := NewRequestID()

@@ -1,4 +1,4 @@
-// Command cart lets two people race for one shopping cart, and loses nothing.
+// Command cart shows two people updating one shopping cart concurrently without losing any items.
 package main
 
 import (
@@ -18,7 +18,7 @@ func main() {
 	if len(endpoints) == 0 {
 		endpoints = []string{"127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402"}
 	}
-	// Carts are JSON arrays used as sets. Of carts that raced, Update makes the union.
+	// Carts are JSON arrays used as sets. Update merges concurrent carts into their union.
 	client, err := kindred.NewClient(endpoints, kindred.WithResolver(bucket, kindred.UnionOf[string]()))
 	if err != nil {
 		log.Fatal(err)
@@ -34,7 +34,7 @@ func shop(ctx context.Context, client *kindred.Client) error {
 	if err != nil {
 		return err
 	}
-	// Ann and Ben have both seen the milk, and not each other. So neither replaces what the other puts.
+	// Ann and Ben have both seen the milk, but not each other's writes, so neither put replaces the other.
 	for _, cart := range []kindred.Value{cart("milk", "eggs"), cart("milk", "bread")} {
 		if _, err := client.Put(ctx, bucket, key, cart, kindred.WithCausalContext(first.Context)); err != nil {
 			return err
@@ -44,7 +44,7 @@ func shop(ctx context.Context, client *kindred.Client) error {
 		return err
 	}
 
-	// Update reads, merges, adds, and writes with the context of what it has read.
+	// Update reads and merges the carts, adds the item, and writes the result with the read's context.
 	if _, err := client.Update(ctx, bucket, key, adding("butter")); err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func adding(item string) func(*kindred.Value) (kindred.Change, error) {
 }
 
 func cart(items ...string) kindred.Value {
-	data, _ := json.Marshal(items) // Strings can always be marshalled.
+	data, _ := json.Marshal(items) // Marshaling strings cannot fail.
 	return kindred.Value{Data: data, ContentType: "application/json"}
 }
 
@@ -77,7 +77,7 @@ func show(ctx context.Context, client *kindred.Client) error {
 	case *kindred.Found:
 		fmt.Printf("one cart: %s\n", r.Value.Data)
 	case *kindred.Conflict:
-		fmt.Println(len(r.Versions), "carts raced")
+		fmt.Println(len(r.Versions), "concurrent carts")
 	case *kindred.Absent:
 		fmt.Println("no cart")
 	}

@@ -1,4 +1,4 @@
-// Command snippets holds the functions that README.md shows, so that they compile.
+// Command snippets contains the functions shown in README.md, to ensure that they compile.
 package main
 
 import (
@@ -40,12 +40,12 @@ func visit(ctx context.Context, client *kindred.Client, name string) error {
 }
 
 func lead(ctx context.Context, client *kindred.Client, work func(ctx context.Context, token uint64) error) error {
-	lock, err := client.Lock(ctx, "locks", "reports") // Waits until nobody else holds it.
+	lock, err := client.Lock(ctx, "locks", "reports") // Blocks until the lock is free.
 	if err != nil {
 		return err
 	}
 	defer lock.Release()
-	ctx, cancel := lock.Context(ctx) // Ends when the lock is lost.
+	ctx, cancel := lock.Context(ctx) // Canceled if the lock is lost.
 	defer cancel()
 	return work(ctx, lock.Token())
 }
@@ -54,9 +54,9 @@ func explain(err error) {
 	var failed *kindred.Error
 	switch {
 	case errors.Is(err, kindred.ErrOutcomeUnknown):
-		log.Println("it may be there, or appear later: send it again with the same request id")
+		log.Println("the write may have been applied; retry it with the same request ID")
 	case errors.Is(err, kindred.ErrNotEnoughReplicas):
-		log.Println("too few nodes are up for the level; nothing was written")
+		log.Println("too few replicas are up for the consistency level; nothing was written")
 	case errors.As(err, &failed):
 		log.Println(failed.Code, failed.Reason, failed.Outcome, failed.Attempts)
 	}
@@ -68,7 +68,7 @@ func rename(ctx context.Context, client *kindred.Client, name string) (kindred.G
 	if _, err := session.Put(ctx, "default", "profile/7", value, kindred.WithConsistency(kindred.One)); err != nil {
 		return nil, err
 	}
-	return session.Get(ctx, "default", "profile/7", kindred.WithConsistency(kindred.One)) // That name, or a later one.
+	return session.Get(ctx, "default", "profile/7", kindred.WithConsistency(kindred.One)) // Returns name or a newer value.
 }
 
 func load(ctx context.Context, client *kindred.Client, rows []kindred.Value) error {
@@ -76,7 +76,7 @@ func load(ctx context.Context, client *kindred.Client, rows []kindred.Value) err
 	defer pipeline.Close()
 	var writes []*kindred.Future[*kindred.WriteResult]
 	for i, row := range rows {
-		// Waits only when 1,024 are outstanding.
+		// Put blocks only when 1,024 operations are outstanding.
 		writes = append(writes, pipeline.Put(ctx, "default", fmt.Sprint("row/", i), row))
 	}
 	for _, write := range writes {
@@ -115,7 +115,7 @@ func visits(ctx context.Context, client *kindred.Client) error {
 			return err
 		}
 	}
-	// 2026-01-01 comes first; WithReverse, last.
+	// The scan yields 2026-01-01 first. WithReverse would yield it last.
 	for day, err := range client.Scan(ann, kindred.WithEnd("2026-02")).All(ctx) {
 		if err != nil {
 			return err

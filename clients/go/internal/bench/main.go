@@ -1,8 +1,8 @@
-// Command bench measures the client beside the bare gRPC stub that it is made of, and prints one line of JSON.
+// Command bench compares the client's throughput with that of the bare gRPC stub, and prints one line of JSON.
 //
 //	bench HOST:PORT,HOST:PORT,... SECONDS
 //
-// Each figure is operations a second, over values of 100 bytes; calls are made by 64 goroutines.
+// Each figure is in operations per second, with 100-byte values and 64 calling goroutines.
 package main
 
 import (
@@ -27,17 +27,17 @@ import (
 
 const (
 	inFlight = 64
-	keys     = 10_000 // Many more than are in flight: concurrent writes of one key wait for each other.
+	keys     = 10_000 // Far more than inFlight, because writes to the same key are serialized.
 	rounds   = 4
 	timeout  = 5 * time.Second
 )
 
-// figures is the line that is printed.
+// figures is the JSON output.
 type figures struct {
 	Client      string `json:"client"`
 	StubGet     int    `json:"stubGet"`
 	ClientGet   int    `json:"clientGet"`
-	OneGet      int    `json:"oneGet"` // One caller, one call after the other.
+	OneGet      int    `json:"oneGet"` // A single caller making sequential calls.
 	StubPut     int    `json:"stubPut"`
 	ClientPut   int    `json:"clientPut"`
 	OnePut      int    `json:"onePut"`
@@ -141,7 +141,7 @@ func run(endpoints []string, each time.Duration) error {
 			})
 		}},
 	}
-	// In turns, so that what else the machine does meanwhile falls on all of them.
+	// Interleave the measurements, so that background load affects them equally.
 	for range rounds {
 		for _, m := range measurements {
 			rate, err := m.measure()
@@ -156,7 +156,7 @@ func run(endpoints []string, each time.Duration) error {
 
 func keyOf(n int64) string { return "bench/" + strconv.FormatInt(n%keys, 10) }
 
-// fill writes all keys, so that every read finds something.
+// fill writes every key, so that all reads find a value.
 func fill(client *kindred.Client, value kindred.Value) error {
 	p := client.Pipeline()
 	futures := make([]*kindred.Future[*kindred.WriteResult], keys)
@@ -171,7 +171,7 @@ func fill(client *kindred.Client, value kindred.Value) error {
 	return p.Close()
 }
 
-// unary keeps so many callers busy, and returns how many succeeded in a second.
+// unary runs call from the given number of goroutines and returns the successful calls per second.
 func unary(each time.Duration, callers int, call func(context.Context, string) error) (int, error) {
 	var made, next atomic.Int64
 	var failed atomic.Value
@@ -184,7 +184,7 @@ func unary(each time.Duration, callers int, call func(context.Context, string) e
 				switch {
 				case err == nil:
 					made.Add(1)
-				case status.Code(err) != codes.ResourceExhausted: // Which a busy node answers: nothing was done.
+				case status.Code(err) != codes.ResourceExhausted: // An overloaded node rejected the call, so skip it.
 					failed.Store(err)
 					return
 				}
@@ -198,7 +198,7 @@ func unary(each time.Duration, callers int, call func(context.Context, string) e
 	return int(float64(made.Load()) / time.Since(start).Seconds()), nil
 }
 
-// pipelined keeps a pipeline full, and returns how many operations succeeded in a second.
+// pipelined keeps a pipeline full and returns the successful operations per second.
 func pipelined[T any](
 	each time.Duration, client *kindred.Client, queue func(context.Context, *kindred.Pipeline, string) *kindred.Future[T],
 ) (int, error) {
@@ -229,7 +229,7 @@ func pipelined[T any](
 	return rate, p.Close()
 }
 
-// stubs are the bare generated clients, in turn: what a program without this package would use.
+// stubs calls the generated clients in round-robin order, as a program without this package would.
 type stubs struct {
 	all  []kindredv1.KeyValueServiceClient
 	turn atomic.Uint32

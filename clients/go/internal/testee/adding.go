@@ -9,7 +9,7 @@ import (
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
 
-// An adder adds 1 to an exact counter over and over, because a message for each addition would cost more than the addition.
+// An adder increments an exact counter in a loop. One runner request per increment would cost more than the increment.
 type adder struct {
 	acknowledged, unknown atomic.Int64
 
@@ -34,14 +34,14 @@ func beginAdding(client *kindred.Client, r *request) *adder {
 func (a *adder) count(err error) {
 	var failed *kindred.Error
 	switch {
-	case err == nil, errors.As(err, &failed) && failed.Outcome == kindred.OutcomeNone: // Only its value could not be read.
+	case err == nil, errors.As(err, &failed) && failed.Outcome == kindred.OutcomeNone: // Applied, but the value could not be read.
 		a.acknowledged.Add(1)
 	case failed.Outcome == kindred.OutcomeUnknown:
 		a.unknown.Add(1)
 	}
 }
 
-// end returns when nothing is in progress any more.
+// end stops the adder and waits for its in-flight additions.
 func (a *adder) end(context.Context) (any, error) {
 	a.over.Store(true)
 	a.ended.Wait()

@@ -9,12 +9,12 @@ import (
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
 
-// An iteration is a scan or a watch that the runner has begun, and takes from as it likes.
+// An iteration is an open scan or watch that the runner reads from on demand.
 type iteration struct {
 	next  func() (object, error, bool)
 	stop  func()
 	token func() string
-	// given is all that it has given so far.
+	// given holds all items yielded so far.
 	given []object
 }
 

@@ -95,7 +95,7 @@ func withLock(lock *kindred.Lock, op string) (any, error) {
 		return object{}, lock.Release()
 	case "held":
 		return object{"held": lock.Held()}, nil
-	case "lost": // Answers when the holder is told that the lock is lost.
+	case "lost": // Responds when the holder learns that the lock is lost.
 		<-lock.Done()
 		return object{}, nil
 	}

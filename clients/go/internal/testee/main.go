@@ -1,5 +1,5 @@
-// Command testee carries out the cases of clients/conformance with this client: one JSON request a line on standard
-// input, one answer a line on standard output, in any order.
+// Command testee runs the cases in clients/conformance against this client. It reads one JSON request per line from
+// standard input, and writes one response per line to standard output in any order.
 package main
 
 import (
@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// A batch answer may hold a thousand values of 1 MiB in base64; a request at most 4 MiB of them.
+// A batch response may hold a thousand base64-encoded values of 1 MiB each. A request holds at most 4 MiB of values.
 const maxLineBytes = 64 << 20
 
 func main() {
@@ -32,7 +32,7 @@ func run() error {
 			out.write(answer{ID: r.ID, Error: unimplemented(err.Error())})
 			continue
 		}
-		// In order: what the request names has to be there, and so has the request for one that cancels it.
+		// Prepare requests in order, because a later request may use what this one creates, or cancel it.
 		work := t.prepare(&r)
 		running.Go(func() { out.write(work()) })
 	}

@@ -11,10 +11,9 @@ import (
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
 
-// errEmptyBatch stands for what a server says to a batch without items. The client does not ask it: there is nothing to
-// iterate over.
+// errEmptyBatch mimics the server's error for an empty batch. The client has no item to report that error on.
 var errEmptyBatch = &kindred.Error{
-	Op: "batch", Code: codes.InvalidArgument, Reason: kindred.ReasonInvalidRequest, Message: "a batch without items", SafeToRetry: true,
+	Op: "batch", Code: codes.InvalidArgument, Reason: kindred.ReasonInvalidRequest, Message: "the batch is empty", SafeToRetry: true,
 }
 
 func batchGet(client *kindred.Client, r *request) (work, error) {
@@ -58,7 +57,7 @@ func batchWrite(client *kindred.Client, r *request) (work, error) {
 			}
 			mutations = append(mutations, kindred.NewDelete(m.Delete.Bucket, string(m.Delete.Key), opts...))
 		default:
-			return nil, fmt.Errorf("%w: mutation of neither kind", errUnimplemented)
+			return nil, fmt.Errorf("%w: unknown mutation type", errUnimplemented)
 		}
 	}
 	return func(ctx context.Context) (any, error) {
@@ -66,7 +65,7 @@ func batchWrite(client *kindred.Client, r *request) (work, error) {
 	}, nil
 }
 
-// itemsOf puts the items of a batch in order. When all of them have the error of the call, the runner is told so.
+// itemsOf returns a batch's results in index order. If every item failed with the call's error, it returns that error.
 func itemsOf[T any](items iter.Seq[kindred.BatchItem[T]], size int, render func(T) object) (any, error) {
 	results := make([]object, size)
 	failures := make(map[error]int)
@@ -88,7 +87,7 @@ func itemsOf[T any](items iter.Seq[kindred.BatchItem[T]], size int, render func(
 	return object{"results": results}, nil
 }
 
-// pipelined queues all operations, and then waits for them.
+// pipelined queues all operations and then waits for them.
 func pipelined(ctx context.Context, p *kindred.Pipeline, operations []oneOf) (any, error) {
 	var waits []func() (any, error)
 	for _, o := range operations {
@@ -140,5 +139,5 @@ func queue(ctx context.Context, p *kindred.Pipeline, o oneOf) (func() (any, erro
 		f := p.Touch(ctx, o.Touch.Bucket, string(o.Touch.Key), opts...)
 		return func() (any, error) { return rendered(touchResultOf)(f.Wait(ctx)) }, nil
 	}
-	return nil, fmt.Errorf("%w: operation of no kind", errUnimplemented)
+	return nil, fmt.Errorf("%w: unknown operation type", errUnimplemented)
 }

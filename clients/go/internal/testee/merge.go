@@ -10,7 +10,7 @@ import (
 
 var exactCounters sync.Map
 
-// merge changes a value that merges by itself, or reads it.
+// merge updates or reads a CRDT.
 func merge(client *kindred.Client, r *request) (work, error) {
 	read, err := r.Read.options()
 	if err != nil {
@@ -32,7 +32,7 @@ func merge(client *kindred.Client, r *request) (work, error) {
 	case "counter":
 		counter := client.Counter(bucket, key, opts...)
 		if r.Exact {
-			// The same each time, because the counter in the store knows it.
+			// Reuse the Counter, because the stored counter keeps state for each writer.
 			name := [3]string{r.Client, bucket, key}
 			known, _ := exactCounters.LoadOrStore(name, client.Counter(bucket, key, kindred.WithExactCount()))
 			counter = known.(*kindred.Counter)

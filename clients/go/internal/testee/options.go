@@ -186,7 +186,7 @@ func named[T fmt.Stringer](name string, all ...T) (T, error) {
 		}
 	}
 	var none T
-	return none, fmt.Errorf("no %T is named %q", none, name)
+	return none, fmt.Errorf("unknown %T %q", none, name)
 }
 
 func milliseconds(n integer) time.Duration { return time.Duration(n) * time.Millisecond }

@@ -9,7 +9,8 @@ import (
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
 
-// security tells how to connect to nodes that ask for TLS: the variables name the files of the client. Without them it is plain text.
+// security returns the TLS options for the files that the environment names. Without KINDRED_CA, the client uses
+// plaintext.
 func security() ([]kindred.Option, error) {
 	ca := os.Getenv("KINDRED_CA")
 	if ca == "" {
@@ -21,7 +22,7 @@ func security() ([]kindred.Option, error) {
 	}
 	trusted := x509.NewCertPool()
 	if !trusted.AppendCertsFromPEM(authorities) {
-		return nil, fmt.Errorf("%s has no certificate", ca)
+		return nil, fmt.Errorf("%s contains no certificates", ca)
 	}
 	own, err := tls.LoadX509KeyPair(os.Getenv("KINDRED_CERT"), os.Getenv("KINDRED_KEY"))
 	if err != nil {

@@ -14,14 +14,14 @@ import (
 
 const version = "0.3.0"
 
-// A testee holds what the requests name.
+// A testee holds the objects that requests refer to by name.
 type testee struct {
 	mu        sync.Mutex
 	clients   map[string]*kindred.Client
 	sessions  map[string]*kindred.Session
 	pipelines map[string]*kindred.Pipeline
 	locks     map[string]*kindred.Lock
-	// iterations are the scans and watches.
+	// iterations holds the open scans and watches.
 	iterations map[string]*iteration
 	adders     map[string]*adder
 	running    map[json.Number]context.CancelFunc
@@ -45,10 +45,11 @@ func (t *testee) close() {
 	}
 }
 
-// errUnimplemented is what the runner asks of a testee that cannot do something.
+// errUnimplemented is the error that the runner expects for an unsupported request.
 var errUnimplemented = errors.New("unimplemented")
 
-// prepare makes what a request needs, so that later requests find it, and returns the work itself.
+// prepare registers a request and the objects it creates, so that later requests can find them. It returns a function
+// that executes the request.
 func (t *testee) prepare(r *request) func() answer {
 	ctx, cancel := context.WithCancel(context.Background())
 	t.mu.Lock()
@@ -177,7 +178,7 @@ func done(ok object) (work, error) {
 func lookUp[T any](all map[string]T, name string) (T, error) {
 	one, ok := all[name]
 	if !ok {
-		return one, fmt.Errorf("%w: no %T is named %q", errUnimplemented, one, name)
+		return one, fmt.Errorf("%w: unknown %T %q", errUnimplemented, one, name)
 	}
 	return one, nil
 }
@@ -290,7 +291,7 @@ func inSession(session *kindred.Session, r *request) (work, error) {
 	return nil, fmt.Errorf("%w: %q in a session", errUnimplemented, r.Op)
 }
 
-// rendered turns the result of a call into an answer.
+// rendered converts the result of a call to a response.
 func rendered[T any](render func(T) object) func(T, error) (any, error) {
 	return func(result T, err error) (any, error) {
 		if err != nil {

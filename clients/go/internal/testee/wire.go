@@ -11,7 +11,7 @@ import (
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
 
-// A request is any line of standard input: the fields of all operations together.
+// A request is one line of standard input. It has the fields of all operations.
 type request struct {
 	ID            json.Number `json:"id"`
 	Op            string      `json:"op"`
@@ -66,7 +66,7 @@ type request struct {
 	InProgress int    `json:"inProgress"`
 }
 
-// arguments are those of one operation on one key.
+// arguments holds the arguments of a single-key operation.
 type arguments struct {
 	Bucket       string        `json:"bucket"`
 	Key          []byte        `json:"key"`
@@ -117,7 +117,7 @@ type value struct {
 	Metadata    map[string]string `json:"metadata"`
 }
 
-// An integer is a number, or a decimal string.
+// An integer decodes from a JSON number or a decimal string.
 type integer int64
 
 func (i *integer) UnmarshalJSON(text []byte) error {
@@ -162,7 +162,7 @@ func unimplemented(message string) *failure {
 	return &failure{Code: "UNIMPLEMENTED", Message: message, Outcome: "NONE", Failures: []replicaFailed{}}
 }
 
-// failureOf renders an error as the runner wants it.
+// failureOf converts an error to the runner's format.
 func failureOf(err error) *failure {
 	var conflict *kindred.ConflictError
 	if errors.As(err, &conflict) {
@@ -199,7 +199,7 @@ func failureOf(err error) *failure {
 	return f
 }
 
-// reasonName is empty where there is no reason.
+// reasonName returns the reason's name, or "" if it is unspecified.
 func reasonName(r kindred.Reason) string {
 	if r == kindred.ReasonUnspecified {
 		return ""
@@ -207,7 +207,7 @@ func reasonName(r kindred.Reason) string {
 	return r.String()
 }
 
-// codeName spells a gRPC code as the specification does: grpc-go says "DeadlineExceeded".
+// codeName returns a gRPC code's canonical name, such as "DEADLINE_EXCEEDED". grpc-go spells it "DeadlineExceeded".
 func codeName(e *kindred.Error) string {
 	var b strings.Builder
 	for i, r := range e.Code.String() {
