@@ -27,7 +27,7 @@ type operation struct {
 type attempts struct {
 	op    operation
 	limit int
-	made  int
+	count int
 	// endpoint is the target of the last attempt. The next attempt avoids it.
 	endpoint *endpoint
 	// unknown is true if any attempt may have been applied. A later failure describes only its own attempt, so the
@@ -35,9 +35,9 @@ type attempts struct {
 	unknown bool
 	// wait is the minimum delay before the next attempt. Failed batch items set it.
 	wait time.Duration
-	// mistake describes a misconfiguration that makes an endpoint unreachable. It is reported in preference to other
+	// misconfigured describes a setup error that makes an endpoint unreachable. It is reported in preference to other
 	// endpoints being down.
-	mistake string
+	misconfigured string
 }
 
 // failed records the failure of the last attempt and returns the error to report if there is no retry. ended is the
@@ -49,12 +49,12 @@ func (a *attempts) failed(f failure, ended error) *Error {
 		Message:     f.message,
 		SafeToRetry: true,
 		RequestID:   a.op.requestID,
-		Attempts:    a.made,
+		Attempts:    a.count,
 		Endpoint:    a.endpoint.address,
 		Detail:      detailFromProto(f.detail),
 	}
-	if f.noConnection != nil {
-		e.Message = a.noConnectionMessage(f.noConnection)
+	if f.connectFailure != nil {
+		e.Message = a.connectFailureMessage(f.connectFailure)
 	}
 	if f.detail == nil {
 		e.cause = ended
@@ -72,33 +72,33 @@ func (a *attempts) failed(f failure, ended error) *Error {
 	return e
 }
 
-func (a *attempts) noConnectionMessage(why *noConnection) string {
-	message := "no connection to " + a.endpoint.address + ": " + why.text
-	if why.mistake {
-		a.mistake = message
+func (a *attempts) connectFailureMessage(cause *connectFailure) string {
+	message := "no connection to " + a.endpoint.address + ": " + cause.text
+	if cause.misconfigured {
+		a.misconfigured = message
 	}
-	return cmp.Or(a.mistake, message)
+	return cmp.Or(a.misconfigured, message)
 }
 
-// endedBy updates e to show that err interrupted the wait for the next attempt.
-func (e *Error) endedBy(err error) *Error {
+// interruptedBy updates e to show that err interrupted the wait for the next attempt.
+func (e *Error) interruptedBy(err error) *Error {
 	e.Code, e.cause = codeOf(err), err
 	return e
 }
 
 // next reports whether to retry after f, and how long to wait first.
 func (a *attempts) next(f failure, ended bool, remaining time.Duration) (delay time.Duration, again bool) {
-	if a.made >= a.limit || !f.worthRetrying(ended) {
+	if a.count >= a.limit || !f.retryable(ended) {
 		return 0, false
 	}
-	delay = max(backoff(a.made), f.retryAfter(), a.wait)
+	delay = max(backoff(a.count), f.retryAfter(), a.wait)
 	return delay, delay < remaining
 }
 
 // backoff returns a random delay to wait after the given number of attempts.
-func backoff(made int) time.Duration {
+func backoff(count int) time.Duration {
 	ceiling := backoffMax
-	if shift := made - 1; shift < 6 {
+	if shift := count - 1; shift < 6 {
 		ceiling = min(ceiling, backoffBase<<shift)
 	}
 	return rand.N(ceiling)
@@ -106,10 +106,10 @@ func backoff(made int) time.Duration {
 
 // raceBackoff returns a random delay to wait after the given number of lost races. Writers race when their
 // read-modify-write cycles overlap, so the ceiling starts at cycle, the duration of one read and write.
-func raceBackoff(races int, round time.Duration) time.Duration {
+func raceBackoff(races int, cycle time.Duration) time.Duration {
 	ceiling := backoffMax
 	if shift := races - 1; shift < 10 {
-		ceiling = min(ceiling, round<<shift)
+		ceiling = min(ceiling, cycle<<shift)
 	}
 	return rand.N(max(ceiling, 1))
 }
@@ -120,12 +120,12 @@ func (c *Client) attempt(ctx context.Context, op operation, once func(ctx contex
 	ctx, cancel := context.WithTimeout(ctx, c.options.timeout)
 	defer cancel()
 	if err := cmp.Or(ctx.Err(), c.closedError()); err != nil {
-		return notBegun(op, codeOf(err), err)
+		return notStarted(op, codeOf(err), err)
 	}
 	a := &attempts{op: op, limit: c.options.attempts}
 	for {
 		a.endpoint = c.route(op.key, a.endpoint)
-		a.made++
+		a.count++
 		sent, err := once(ctx, a)
 		if err == nil {
 			return nil
@@ -138,7 +138,7 @@ func (c *Client) attempt(ctx context.Context, op operation, once func(ctx contex
 			return failed
 		}
 		if !sleep(ctx, delay) {
-			return failed.endedBy(ctx.Err())
+			return failed.interruptedBy(ctx.Err())
 		}
 	}
 }

@@ -46,11 +46,11 @@ func TestRetryUsesNextEndpointAndSameRequestID(t *testing.T) {
 	if len(ids) != 10 {
 		t.Errorf("10 puts used %d request IDs", len(ids))
 	}
-	refused := requests[*kindredv1.PutRequest](draining)
-	if len(refused) != 5 {
-		t.Errorf("the draining node got %d requests, want 5", len(refused))
+	rejected := requests[*kindredv1.PutRequest](draining)
+	if len(rejected) != 5 {
+		t.Errorf("the draining node got %d requests, want 5", len(rejected))
 	}
-	for _, r := range refused {
+	for _, r := range rejected {
 		if !ids[string(r.GetOptions().GetRequestId())] {
 			t.Errorf("request ID %x was not reused for the retry", r.GetOptions().GetRequestId())
 		}
@@ -167,7 +167,7 @@ func TestRetryHonorsRetryAfter(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = script[*kindredv1.GetRequest](t,
 			fails[*kindredv1.GetResponse](failing(codes.ResourceExhausted, busy)),
-			says(absent("c")),
+			returns(absent("c")),
 		)
 	})
 	c := dialNodes(t, []*fakeNode{n})

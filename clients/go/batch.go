@@ -41,13 +41,13 @@ func (c *Client) BatchGet(ctx context.Context, keys []Key, opts ...ReadOption) i
 		client: c,
 		op:     op,
 		size:   len(keys),
-		call: func(ctx context.Context, kv kindredv1.KeyValueServiceClient, open []int, to grpc.CallOption) (receiver[GetResult], error) {
-			request := &kindredv1.BatchGetRequest{Keys: these(all, open), Options: options}
+		call: func(ctx context.Context, kv kindredv1.KeyValueServiceClient, pending []int, to grpc.CallOption) (receiver[GetResult], error) {
+			request := &kindredv1.BatchGetRequest{Keys: selectItems(all, pending), Options: options}
 			stream, err := kv.BatchGet(ctx, request, to)
 			return func() (int, *kindredv1.ItemStatus, func() GetResult, error) {
 				response, err := stream.Recv()
 				result := func() GetResult { return getResultFromProto(response.GetResult()) }
-				failed := cmp.Or(response.GetStatus(), mergesByItself(response.GetResult()))
+				failed := cmp.Or(response.GetStatus(), mismatchIfCRDT(response.GetResult()))
 				return int(response.GetIndex()), failed, result, err
 			}, err
 		},
@@ -55,7 +55,7 @@ func (c *Client) BatchGet(ctx context.Context, keys []Key, opts ...ReadOption) i
 	for i, key := range keys {
 		op.key = key
 		if err := op.invalid(Value{}); err != nil {
-			b.refused = fmt.Errorf("keys[%d]: %w", i, err)
+			b.invalid = fmt.Errorf("keys[%d]: %w", i, err)
 		}
 	}
 	return b.items(ctx)
@@ -102,16 +102,16 @@ func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...W
 		op:     op,
 		size:   len(mutations),
 		ids:    make([]RequestID, len(mutations)),
-		call: func(ctx context.Context, kv kindredv1.KeyValueServiceClient, open []int, to grpc.CallOption) (receiver[*WriteResult], error) {
-			stream, err := kv.BatchWrite(ctx, &kindredv1.BatchWriteRequest{Mutations: these(all, open)}, to)
+		call: func(ctx context.Context, kv kindredv1.KeyValueServiceClient, pending []int, to grpc.CallOption) (receiver[*WriteResult], error) {
+			stream, err := kv.BatchWrite(ctx, &kindredv1.BatchWriteRequest{Mutations: selectItems(all, pending)}, to)
 			return func() (int, *kindredv1.ItemStatus, func() *WriteResult, error) {
 				response, err := stream.Recv()
 				return int(response.GetIndex()), response.GetStatus(), func() *WriteResult { return mutationResult(response) }, err
 			}, err
 		},
 	}
-	b.repeat = func(open []int) {
-		for _, i := range open {
+	b.markRetries = func(pending []int) {
+		for _, i := range pending {
 			markRetry(all[i].GetPut())
 			markRetry(all[i].GetDelete())
 		}
@@ -119,7 +119,7 @@ func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...W
 	for i, mutation := range mutations {
 		op.key = mutation.key
 		if err := op.invalid(mutation.value); err != nil {
-			b.refused = fmt.Errorf("mutations[%d]: %w", i, err)
+			b.invalid = fmt.Errorf("mutations[%d]: %w", i, err)
 		}
 		all[i], b.ids[i] = mutation.proto(options, i)
 	}
@@ -146,13 +146,13 @@ func (m Mutation) proto(batch *kindredv1.WriteOptions, index int) (*kindredv1.Mu
 	return &kindredv1.Mutation{Op: &kindredv1.Mutation_Delete{Delete: del}}, RequestID(own.RequestId)
 }
 
-// these returns the elements of all at the given indexes.
-func these[T any](all []T, indexes []int) []T {
-	some := make([]T, len(indexes))
+// selectItems returns the elements of all at the given indexes.
+func selectItems[T any](all []T, indexes []int) []T {
+	selected := make([]T, len(indexes))
 	for i, index := range indexes {
-		some[i] = all[index]
+		selected[i] = all[index]
 	}
-	return some
+	return selected
 }
 
 func mutationResult(response *kindredv1.BatchWriteResponse) *WriteResult {
@@ -170,13 +170,13 @@ type batch[T any] struct {
 	client  *Client
 	op      operation
 	size    int
-	refused error
+	invalid error
 	// ids holds the request ID of each item. It is nil for reads.
 	ids []RequestID
-	// repeat marks items as retries, because an earlier attempt may have applied them. It is nil for reads.
-	repeat func(open []int)
+	// markRetries marks items as retries, because an earlier attempt may have applied them. It is nil for reads.
+	markRetries func(pending []int)
 	// call sends the pending items. The receiver returns indexes into pending.
-	call func(ctx context.Context, kv kindredv1.KeyValueServiceClient, open []int, to grpc.CallOption) (receiver[T], error)
+	call func(ctx context.Context, kv kindredv1.KeyValueServiceClient, pending []int, to grpc.CallOption) (receiver[T], error)
 }
 
 // An itemState tracks the progress of one item in a batch.
@@ -203,7 +203,7 @@ func (b *batch[T]) items(ctx context.Context) iter.Seq[BatchItem[T]] {
 		go func() {
 			defer close(items)
 			states := make([]itemState, b.size)
-			err := b.refused
+			err := b.invalid
 			if err == nil {
 				err = b.client.attempt(ctx, b.op, func(ctx context.Context, a *attempts) (bool, error) {
 					sent, err := b.once(ctx, a, states, items)
@@ -235,7 +235,7 @@ func (b *batch[T]) unfinished(index int, state itemState, call error) error {
 	e, ok := call.(*Error)
 	switch {
 	case ok && state.failed != nil && e.cause != nil:
-		return state.failed.endedBy(e.cause)
+		return state.failed.interruptedBy(e.cause)
 	case ok && state.failed != nil:
 		return state.failed
 	case !ok || b.ids == nil:
@@ -268,28 +268,28 @@ func (b *batch[T]) once(ctx context.Context, a *attempts, states []itemState, it
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var to peer.Peer
-	var open, unknown []int
+	var pending, unknown []int
 	for i := range states {
 		if states[i].done {
 			continue
 		}
 		states[i].failed = nil
-		open = append(open, i)
+		pending = append(pending, i)
 		if states[i].unknown {
 			unknown = append(unknown, i)
 		}
 	}
 	if len(unknown) > 0 {
-		b.repeat(unknown)
+		b.markRetries(unknown)
 	}
 	a.wait = 0
-	receive, err := b.call(ctx, a.endpoint.kv, open, grpc.Peer(&to))
+	receive, err := b.call(ctx, a.endpoint.kv, pending, grpc.Peer(&to))
 	if err != nil {
 		return to.Addr != nil, err
 	}
-	missing := len(open)
+	missing := len(pending)
 	for {
-		place, failed, result, err := receive()
+		position, failed, result, err := receive()
 		if errors.Is(err, io.EOF) && missing > 0 {
 			err = status.Error(codes.Unavailable, "the stream ended before every item got a response")
 		}
@@ -302,10 +302,10 @@ func (b *batch[T]) once(ctx context.Context, a *attempts, states []itemState, it
 		if err != nil {
 			return true, err
 		}
-		if place >= len(open) {
+		if position >= len(pending) {
 			continue
 		}
-		index := open[place]
+		index := pending[position]
 		state := &states[index]
 		if state.done || state.failed != nil {
 			continue

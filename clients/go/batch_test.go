@@ -89,8 +89,8 @@ func TestBatchWriteRetriesAfterBrokenStream(t *testing.T) {
 				}
 				return status.Error(codes.Unavailable, "broken")
 			}
-			refused := &kindredv1.ItemStatus{Code: int32(codes.Unavailable), Detail: notApplied(ReasonNotEnoughReplicas)}
-			return stream.Send(&kindredv1.BatchWriteResponse{Index: 0, Status: refused})
+			rejected := &kindredv1.ItemStatus{Code: int32(codes.Unavailable), Detail: notApplied(ReasonNotEnoughReplicas)}
+			return stream.Send(&kindredv1.BatchWriteResponse{Index: 0, Status: rejected})
 		}
 	})
 	c := dialNodes(t, []*fakeNode{n}, WithAttempts(2))
@@ -134,8 +134,8 @@ func TestBatchWriteDoesNotRetryRejectedItems(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onBatchWrite = func(r *kindredv1.BatchWriteRequest, stream grpc.ServerStreamingServer[kindredv1.BatchWriteResponse]) error {
 			if len(requests[*kindredv1.BatchWriteRequest](n)) == 1 {
-				refused := &kindredv1.ItemStatus{Code: int32(codes.FailedPrecondition), Detail: notApplied(ReasonKeyExists)}
-				if err := stream.Send(&kindredv1.BatchWriteResponse{Index: 0, Status: refused}); err != nil {
+				rejected := &kindredv1.ItemStatus{Code: int32(codes.FailedPrecondition), Detail: notApplied(ReasonKeyExists)}
+				if err := stream.Send(&kindredv1.BatchWriteResponse{Index: 0, Status: rejected}); err != nil {
 					return err
 				}
 				return status.Error(codes.Unavailable, "broken")
@@ -169,7 +169,7 @@ func TestBatchWriteDoesNotRetryRejectedItems(t *testing.T) {
 
 // Each attempt must contain only the remaining items, and must mark those that may already have been applied.
 func TestBatchRetriesTransientItemFailures(t *testing.T) {
-	refusals := map[string][]*kindredv1.ErrorDetail{
+	rejections := map[string][]*kindredv1.ErrorDetail{
 		"draining": {notApplied(ReasonNodeDraining)},
 		"late":     {unknown(ReasonQuorumTimeout)},
 		"full":     {notApplied(ReasonDiskFull), notApplied(ReasonDiskFull), notApplied(ReasonDiskFull)},
@@ -181,8 +181,8 @@ func TestBatchRetriesTransientItemFailures(t *testing.T) {
 			attempt := len(requests[*kindredv1.BatchWriteRequest](n))
 			for i, mutation := range r.GetMutations() {
 				response := &kindredv1.BatchWriteResponse{Index: uint32(i)}
-				if refused := refusals[string(mutation.GetPut().GetKey().GetKey())]; attempt <= len(refused) {
-					response.Status = &kindredv1.ItemStatus{Code: int32(codes.Unavailable), Detail: refused[attempt-1]}
+				if rejected := rejections[string(mutation.GetPut().GetKey().GetKey())]; attempt <= len(rejected) {
+					response.Status = &kindredv1.ItemStatus{Code: int32(codes.Unavailable), Detail: rejected[attempt-1]}
 				} else {
 					response.Result = &kindredv1.BatchWriteResponse_Put{Put: &kindredv1.PutResponse{Context: []byte("c")}}
 				}
@@ -238,18 +238,18 @@ func TestBatchRetriesTransientItemFailures(t *testing.T) {
 // Only the items whose retry delay exceeds the remaining time should fail.
 func TestBatchHonorsItemRetryAfter(t *testing.T) {
 	const wait = 300 * time.Millisecond
-	var asked []time.Time
+	var arrivals []time.Time
 	n := startNode(t, func(n *fakeNode) {
 		n.onBatchGet = func(r *kindredv1.BatchGetRequest, stream grpc.ServerStreamingServer[kindredv1.BatchGetResponse]) error {
-			asked = append(asked, time.Now())
-			if len(asked) == 2 {
+			arrivals = append(arrivals, time.Now())
+			if len(arrivals) == 2 {
 				return stream.Send(&kindredv1.BatchGetResponse{Index: 0, Result: absent("c")})
 			}
 			for i, after := range []time.Duration{2 * testTimeout, wait} {
 				overloaded := notApplied(ReasonNodeOverloaded)
 				overloaded.RetryAfter = durationpb.New(after)
-				refused := &kindredv1.ItemStatus{Code: int32(codes.ResourceExhausted), Detail: overloaded}
-				if err := stream.Send(&kindredv1.BatchGetResponse{Index: uint32(i), Status: refused}); err != nil {
+				rejected := &kindredv1.ItemStatus{Code: int32(codes.ResourceExhausted), Detail: overloaded}
+				if err := stream.Send(&kindredv1.BatchGetResponse{Index: uint32(i), Status: rejected}); err != nil {
 					return err
 				}
 			}
@@ -262,8 +262,8 @@ func TestBatchHonorsItemRetryAfter(t *testing.T) {
 			t.Errorf("item %d: %+v", item.Index, item)
 		}
 	}
-	if len(asked) != 2 || asked[1].Sub(asked[0]) < wait {
-		t.Errorf("requests arrived at %v", asked)
+	if len(arrivals) != 2 || arrivals[1].Sub(arrivals[0]) < wait {
+		t.Errorf("requests arrived at %v", arrivals)
 	}
 }
 
@@ -275,8 +275,8 @@ func TestBatchCanceledBetweenAttempts(t *testing.T) {
 			defer cancel()
 			draining := notApplied(ReasonNodeDraining)
 			draining.RetryAfter = durationpb.New(testTimeout / 2)
-			refused := &kindredv1.ItemStatus{Code: int32(codes.Unavailable), Detail: draining}
-			return stream.Send(&kindredv1.BatchWriteResponse{Index: 0, Status: refused})
+			rejected := &kindredv1.ItemStatus{Code: int32(codes.Unavailable), Detail: draining}
+			return stream.Send(&kindredv1.BatchWriteResponse{Index: 0, Status: rejected})
 		}
 	})
 	c := dialNodes(t, []*fakeNode{n})

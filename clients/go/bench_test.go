@@ -10,12 +10,12 @@ import (
 // These benchmarks measure the client's overhead over the bare stub, using a no-op server. internal/bench uses a real
 // cluster.
 
-func answerAtOnce(context.Context, *kindredv1.GetRequest) (*kindredv1.GetResponse, error) {
+func respondImmediately(context.Context, *kindredv1.GetRequest) (*kindredv1.GetResponse, error) {
 	return found("c", "v"), nil
 }
 
 func BenchmarkStubGet(b *testing.B) {
-	n := startNode(b, func(n *fakeNode) { n.onGet = answerAtOnce })
+	n := startNode(b, func(n *fakeNode) { n.onGet = respondImmediately })
 	kv := dialNodes(b, []*fakeNode{n}).endpoints.all[0].kv
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
@@ -28,7 +28,7 @@ func BenchmarkStubGet(b *testing.B) {
 }
 
 func BenchmarkClientGet(b *testing.B) {
-	n := startNode(b, func(n *fakeNode) { n.onGet = answerAtOnce })
+	n := startNode(b, func(n *fakeNode) { n.onGet = respondImmediately })
 	c := dialNodes(b, []*fakeNode{n})
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {

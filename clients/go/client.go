@@ -58,15 +58,15 @@ func NewClient(endpoints []string, opts ...Option) (*Client, error) {
 	if len(endpoints) == 0 {
 		return nil, errors.New("kindred: at least one endpoint is required")
 	}
-	dialled, err := dialAll(endpoints, o.dialOptions())
+	dialed, err := dialAll(endpoints, o.dialOptions())
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{options: o, endpoints: dialled}
+	c := &Client{options: o, endpoints: dialed}
 	c.ctx, c.close = context.WithCancel(context.Background())
 	if o.directRouting {
 		c.routing = newRouting(c)
-		c.routing.ask(Key{}.bucketName())
+		c.routing.refresh(Key{}.bucketName())
 	}
 	return c, nil
 }
@@ -107,14 +107,14 @@ func (c *Client) Conn() grpc.ClientConnInterface {
 // because those nodes have left the cluster, it picks any node that direct routing has discovered.
 func (c *Client) route(key Key, last *endpoint) *endpoint {
 	if c.routing != nil && key.Key != "" {
-		if home := c.routing.home(key, last); home != nil {
-			return home
+		if replica := c.routing.replica(key, last); replica != nil {
+			return replica
 		}
 	}
 	next := c.endpoints.next(last)
 	if c.routing != nil && rankOf(next.state()) == worstRank {
-		if learned := c.routing.usable(last); learned != nil {
-			return learned
+		if discovered := c.routing.usable(last); discovered != nil {
+			return discovered
 		}
 	}
 	return next

@@ -38,12 +38,12 @@ func TestTLSAndToken(t *testing.T) {
 		t.Errorf("got authorization %q", authorization)
 	}
 
-	stranger, err := NewClient([]string{n.address}, WithTLS(&tls.Config{RootCAs: x509.NewCertPool()}), WithAttempts(1))
+	untrusting, err := NewClient([]string{n.address}, WithTLS(&tls.Config{RootCAs: x509.NewCertPool()}), WithAttempts(1))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer stranger.Close()
-	_, err = stranger.Put(t.Context(), "", "k", Value{})
+	defer untrusting.Close()
+	_, err = untrusting.Put(t.Context(), "", "k", Value{})
 	if e := asError(t, err); e.Outcome != OutcomeNotApplied {
 		t.Errorf("untrusted certificate: %+v", e)
 	}

@@ -96,7 +96,7 @@ func TestClusterDirectRoutingAgreesWithTheServer(t *testing.T) {
 	client := dial(t, kindred.WithDirectRouting())
 	for i := range 50 {
 		key := fmt.Sprint(keyOf(t), i)
-		homes, err := client.Homes(t.Context(), "", key)
+		replicas, err := client.Homes(t.Context(), "", key)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -104,8 +104,8 @@ func TestClusterDirectRoutingAgreesWithTheServer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(homes) != 3 || !slices.Contains(homes, result.Report.Coordinator) {
-			t.Errorf("%q: replicas %v, coordinator %s", key, homes, result.Report.Coordinator)
+		if len(replicas) != 3 || !slices.Contains(replicas, result.Report.Coordinator) {
+			t.Errorf("%q: replicas %v, coordinator %s", key, replicas, result.Report.Coordinator)
 		}
 	}
 }

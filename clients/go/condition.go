@@ -63,14 +63,14 @@ func (c *Client) CompareAndSet(
 		return nil, err
 	}
 	request := &kindredv1.PutRequest{
-		Key: op.key.proto(), Value: value.proto(), Condition: condition.message, Options: exactly(),
+		Key: op.key.proto(), Value: value.proto(), Condition: condition.message, Options: linearizableWriteOptions(),
 	}
 	for _, opt := range opts {
 		opt.applyToPut(request)
 	}
 	ensureRequestID(request.Options)
 	op.requestID = RequestID(request.Options.RequestId)
-	response, unknown, err := unaryWrite(ctx, c, op, request, putUnderCondition)
+	response, unknown, err := unaryWrite(ctx, c, op, request, conditionalPut)
 	if err != nil {
 		return nil, err
 	}
@@ -85,29 +85,29 @@ func (c *Client) CompareAndDelete(
 	if err := condition.invalid(op, Value{}); err != nil {
 		return nil, err
 	}
-	request := &kindredv1.DeleteRequest{Key: op.key.proto(), Condition: condition.message, Options: exactly()}
+	request := &kindredv1.DeleteRequest{Key: op.key.proto(), Condition: condition.message, Options: linearizableWriteOptions()}
 	for _, opt := range opts {
 		opt.applyToDelete(request)
 	}
 	ensureRequestID(request.Options)
 	op.requestID = RequestID(request.Options.RequestId)
-	response, unknown, err := unaryWrite(ctx, c, op, request, deleteUnderCondition)
+	response, unknown, err := unaryWrite(ctx, c, op, request, conditionalDelete)
 	if err != nil {
 		return nil, err
 	}
 	return condition.result(response.GetApplied(), deleteResultFromProto(response), response.GetCurrent(), unknown), nil
 }
 
-// exactly returns the write options that linearizable buckets require, ignoring the client's defaults.
-func exactly() *kindredv1.WriteOptions {
+// linearizableWriteOptions returns the write options that linearizable buckets require, ignoring the client's defaults.
+func linearizableWriteOptions() *kindredv1.WriteOptions {
 	o := new(kindredv1.WriteOptions)
-	for _, opt := range exact {
+	for _, opt := range linearizableOptions {
 		opt.applyToWrite(o)
 	}
 	return o
 }
 
-var exact = []WriteOption{WithConsistency(Linearizable), WithHandoff(Strict), WithDurability(SyncQuorum)}
+var linearizableOptions = []WriteOption{WithConsistency(Linearizable), WithHandoff(Strict), WithDurability(SyncQuorum)}
 
 func (c Condition) invalid(op operation, value Value) error {
 	if c.message == nil {
@@ -132,24 +132,24 @@ func (c Condition) result(applied bool, written *WriteResult, current *kindredv1
 	return result
 }
 
-// putUnderCondition calls the stub's Put, and fails if the current value in the response is a CRDT.
-func putUnderCondition(
+// conditionalPut calls the stub's Put, and fails if the current value in the response is a CRDT.
+func conditionalPut(
 	kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.PutRequest, opts ...grpc.CallOption,
 ) (*kindredv1.PutResponse, error) {
 	response, err := kv.Put(ctx, r, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return response, errorOf(mergesByItself(response.GetCurrent()))
+	return response, errorOf(mismatchIfCRDT(response.GetCurrent()))
 }
 
-// deleteUnderCondition calls the stub's Delete, and fails if the current value in the response is a CRDT.
-func deleteUnderCondition(
+// conditionalDelete calls the stub's Delete, and fails if the current value in the response is a CRDT.
+func conditionalDelete(
 	kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.DeleteRequest, opts ...grpc.CallOption,
 ) (*kindredv1.DeleteResponse, error) {
 	response, err := kv.Delete(ctx, r, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return response, errorOf(mergesByItself(response.GetCurrent()))
+	return response, errorOf(mismatchIfCRDT(response.GetCurrent()))
 }

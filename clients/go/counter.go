@@ -15,11 +15,11 @@ type Counter struct {
 	field field
 
 	mu sync.Mutex
-	// underWay is true while a call is in flight. waiting holds the calls queued behind it, in order.
-	underWay bool
+	// inFlight is true while a call is in flight. waiting holds the calls queued behind it, in order.
+	inFlight bool
 	waiting  []*sum
-	// row is accessed only by the call in flight.
-	row *row
+	// writer is accessed only by the call in flight.
+	writer *writer
 }
 
 // A sum is the combined amount of one call, shared by all callers that wait for its result.
@@ -27,9 +27,9 @@ type sum struct {
 	ctx    context.Context
 	amount int64
 	sent   bool
-	// givenUp is the total added by callers that stopped waiting but whose amounts are still part of the call.
-	givenUp int64
-	answer  *Future[int64]
+	// abandoned is the total added by callers that stopped waiting but whose amounts are still part of the call.
+	abandoned int64
+	result    *Future[int64]
 }
 
 // Counter returns a handle to the counter at a key. It does not contact the cluster.
@@ -43,8 +43,8 @@ func (c *Client) Counter(bucket, key string, opts ...DataTypeOption) *Counter {
 // An [*Error] with [OutcomeNone] means that n was added, but the new value could not be read.
 func (c *Counter) Add(ctx context.Context, n int64) (int64, error) {
 	c.mu.Lock()
-	if !c.underWay {
-		c.underWay = true
+	if !c.inFlight {
+		c.inFlight = true
 		c.mu.Unlock()
 		defer c.next()
 		return c.send(ctx, n)
@@ -54,9 +54,9 @@ func (c *Counter) Add(ctx context.Context, n int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	value, err := s.answer.Wait(ctx)
+	value, err := s.result.Wait(ctx)
 	if c.field.exact && ctx.Err() != nil {
-		return c.giveUp(s, n, err)
+		return c.withdraw(s, n, err)
 	}
 	return value, err
 }
@@ -71,7 +71,7 @@ func (c *Counter) Value(ctx context.Context, opts ...ReadOption) (int64, error) 
 func (c *Counter) join(ctx context.Context, n int64) (*sum, error) {
 	op := operation{name: "update", write: true, key: c.field.key}
 	if err := ctx.Err(); err != nil {
-		return nil, notBegun(op, codeOf(err), err)
+		return nil, notStarted(op, codeOf(err), err)
 	}
 	if len(c.waiting) > 0 {
 		last := c.waiting[len(c.waiting)-1]
@@ -82,23 +82,24 @@ func (c *Counter) join(ctx context.Context, n int64) (*sum, error) {
 	}
 	// Other callers share this call, so it must outlive the first caller's context.
 	s := &sum{
-		ctx: context.WithoutCancel(ctx), amount: n, answer: &Future[int64]{op: op, done: make(chan struct{})},
+		ctx: context.WithoutCancel(ctx), amount: n, result: &Future[int64]{op: op, done: make(chan struct{})},
 	}
 	c.waiting = append(c.waiting, s)
 	return s, nil
 }
 
-// giveUp withdraws n for a caller whose context is done, and returns that caller's result. err is the error from Wait.
-func (c *Counter) giveUp(s *sum, n int64, err error) (int64, error) {
+// withdraw takes back n for a caller whose context is done, and returns that caller's result. err is the error from
+// Wait.
+func (c *Counter) withdraw(s *sum, n int64, err error) (int64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	select {
-	case <-s.answer.done: // The call just finished, so n shares its result.
-		return s.answer.Result()
+	case <-s.result.done: // The call just finished, so n shares its result.
+		return s.result.Result()
 	default:
 	}
 	if s.sent || !fits(s.amount, -n) {
-		s.givenUp += n
+		s.abandoned += n
 		return 0, err
 	}
 	s.amount -= n
@@ -116,7 +117,7 @@ func (c *Counter) next() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.waiting) == 0 {
-		c.underWay = false
+		c.inFlight = false
 		return
 	}
 	s := c.waiting[0]
@@ -127,15 +128,15 @@ func (c *Counter) next() {
 		value, err := c.send(s.ctx, s.amount)
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		s.answer.resolve(value, err)
-		if c.field.exact && isCounted(err) {
-			c.row.leaveOut(s.givenUp)
+		s.result.resolve(value, err)
+		if c.field.exact && wasApplied(err) {
+			c.writer.subtract(s.abandoned)
 		}
 	}()
 }
 
-// isCounted reports whether an addition that returned err was applied.
-func isCounted(err error) bool {
+// wasApplied reports whether an addition that returned err was applied.
+func wasApplied(err error) bool {
 	var failed *Error
 	return err == nil || errors.As(err, &failed) && failed.Outcome == OutcomeNone
 }
@@ -145,6 +146,6 @@ func (c *Counter) send(ctx context.Context, n int64) (int64, error) {
 		value, err := c.addTotal(ctx, n)
 		return value.GetCount(), err
 	}
-	value, err := c.field.changed(ctx, &kindredv1.Change{Change: &kindredv1.Change_Count{Count: n}})
+	value, err := c.field.changeAndRead(ctx, &kindredv1.Change{Change: &kindredv1.Change_Count{Count: n}})
 	return value.GetCount(), err
 }

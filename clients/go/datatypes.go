@@ -168,7 +168,7 @@ func (e *Extremum) Offer(ctx context.Context, n int64) (int64, error) {
 	if e.largest {
 		change = &kindredv1.Change{Change: &kindredv1.Change_AtLeast{AtLeast: n}}
 	}
-	value, err := e.field.changed(ctx, change)
+	value, err := e.field.changeAndRead(ctx, change)
 	number, _ := e.of(value)
 	return number, err
 }
@@ -248,17 +248,17 @@ func markingRetries() func(kindredv1.KeyValueServiceClient, context.Context, *ki
 	}
 }
 
-// changed applies a change and returns the field's new value.
-func (f *field) changed(ctx context.Context, change *kindredv1.Change) (*kindredv1.MergedValue, error) {
+// changeAndRead applies a change and returns the field's new value.
+func (f *field) changeAndRead(ctx context.Context, change *kindredv1.Change) (*kindredv1.MergedValue, error) {
 	response, err := f.change(ctx, change)
 	if err != nil {
 		return nil, err
 	}
-	return f.shown(ctx, response)
+	return f.valueAfter(ctx, response)
 }
 
-// shown returns the field's value right after a change.
-func (f *field) shown(ctx context.Context, response *kindredv1.UpdateResponse) (*kindredv1.MergedValue, error) {
+// valueAfter returns the field's value right after a change.
+func (f *field) valueAfter(ctx context.Context, response *kindredv1.UpdateResponse) (*kindredv1.MergedValue, error) {
 	if response.GetValue() == nil { // The value is too large for the response.
 		return f.read(ctx, nil)
 	}
@@ -271,8 +271,8 @@ func (f *field) read(ctx context.Context, opts []ReadOption) (*kindredv1.MergedV
 	if err := op.invalid(Value{}); err != nil {
 		return nil, err
 	}
-	opts = append(opts[:len(opts):len(opts)], completely)
-	response, err := unary(ctx, f.client, op, f.client.getRequest(f.key, opts), getMerged)
+	opts = append(opts[:len(opts):len(opts)], readAllVersions)
+	response, err := unary(ctx, f.client, op, f.client.getRequest(f.key, opts), getCRDT)
 	if err != nil {
 		return nil, err
 	}
@@ -290,29 +290,29 @@ func (f *field) within(value *kindredv1.MergedValue) *kindredv1.MergedValue {
 	return value
 }
 
-// getPut calls the stub's Get, and fails if the key holds a CRDT.
-func getPut(kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.GetRequest, opts ...grpc.CallOption) (*kindredv1.GetResponse, error) {
+// getPlain calls the stub's Get, and fails if the key holds a CRDT.
+func getPlain(kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.GetRequest, opts ...grpc.CallOption) (*kindredv1.GetResponse, error) {
 	response, err := kv.Get(ctx, r, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return response, errorOf(mergesByItself(response))
+	return response, errorOf(mismatchIfCRDT(response))
 }
 
-// getMerged calls the stub's Get, and fails if the key holds a plain value.
-func getMerged(kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.GetRequest, opts ...grpc.CallOption) (*kindredv1.GetResponse, error) {
+// getCRDT calls the stub's Get, and fails if the key holds a plain value.
+func getCRDT(kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.GetRequest, opts ...grpc.CallOption) (*kindredv1.GetResponse, error) {
 	response, err := kv.Get(ctx, r, opts...)
 	if err != nil {
 		return nil, err
 	}
-	if response.GetState() == kindredv1.GetResponse_STATE_ABSENT || mergesByItself(response) != nil {
+	if response.GetState() == kindredv1.GetResponse_STATE_ABSENT || mismatchIfCRDT(response) != nil {
 		return response, nil
 	}
 	return nil, errorOf(typeMismatch(response, "the key holds a plain value; read it with Get"))
 }
 
-// mergesByItself returns a type mismatch status if the response holds a CRDT, and nil otherwise.
-func mergesByItself(r *kindredv1.GetResponse) *kindredv1.ItemStatus {
+// mismatchIfCRDT returns a type mismatch status if the response holds a CRDT, and nil otherwise.
+func mismatchIfCRDT(r *kindredv1.GetResponse) *kindredv1.ItemStatus {
 	if len(r.GetVersions()) == 0 || r.GetVersions()[0].GetMerged() == nil {
 		return nil
 	}

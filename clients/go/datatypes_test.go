@@ -143,7 +143,7 @@ func TestCounterCombinesQueuedAdditions(t *testing.T) {
 func TestCounterReportsFailureToAllWaiters(t *testing.T) {
 	n := startNode(t, counting(failing(codes.FailedPrecondition, notApplied(ReasonTypeMismatch))))
 	visits := dialNodes(t, []*fakeNode{n}).Counter("b", "visits")
-	visits.underWay = true
+	visits.inFlight = true
 	var all sync.WaitGroup
 	for range 2 {
 		all.Go(func() {

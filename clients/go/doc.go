@@ -23,10 +23,10 @@
 //
 // # Siblings
 //
-// Kindred has no leader and doesn't use clocks to choose between concurrent writes. A read returns all concurrent
-// versions (siblings) with one [CausalContext]. A put with [WithCausalContext] supersedes exactly the versions that
-// were read. [Client.Update] runs the whole cycle: it reads the key, merges siblings with the bucket's [Resolver],
-// applies your change and writes the result. If that write races with another, it merges again.
+// By default, Kindred has no leader and doesn't use clocks to choose between concurrent writes. A read returns all
+// concurrent versions (siblings) with one [CausalContext]. A put with [WithCausalContext] supersedes exactly the
+// versions that were read. [Client.Update] runs the whole cycle: it reads the key, merges siblings with the bucket's
+// [Resolver], applies your change and writes the result. If that write races with another, it merges again.
 //
 // # CRDTs
 //

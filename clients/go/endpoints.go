@@ -45,8 +45,8 @@ func (e *endpoint) state() connectivity.State {
 
 // endpoints holds the endpoints that were passed to NewClient.
 type endpoints struct {
-	all  []*endpoint
-	turn atomic.Uint32
+	all    []*endpoint
+	cursor atomic.Uint32
 }
 
 func dialAll(addresses []string, opts []grpc.DialOption) (*endpoints, error) {
@@ -68,17 +68,17 @@ func (es *endpoints) next(last *endpoint) *endpoint {
 	var start int
 	if last == nil {
 		// Take the remainder before converting, because the counter can overflow a 32-bit int.
-		start = int(es.turn.Add(1) % uint32(len(es.all)))
+		start = int(es.cursor.Add(1) % uint32(len(es.all)))
 	} else {
 		start = slices.Index(es.all, last) + 1
 	}
 	var best *endpoint
-	bestRank := worstRank + againRank + 1
+	bestRank := worstRank + retryRank + 1
 	for i := range es.all {
 		e := es.all[(start+i)%len(es.all)]
 		rank := rankOf(e.state())
 		if e == last {
-			rank += againRank
+			rank += retryRank
 		}
 		if rank == 0 {
 			return e
@@ -91,8 +91,8 @@ func (es *endpoints) next(last *endpoint) *endpoint {
 }
 
 const (
-	// againRank ranks the last attempt's endpoint below endpoints that are connecting, and above those that are down.
-	againRank = 2
+	// retryRank ranks the last attempt's endpoint below endpoints that are connecting, and above those that are down.
+	retryRank = 2
 	worstRank = 4
 )
 

@@ -27,8 +27,8 @@ func TestEndpointsRoundRobin(t *testing.T) {
 // On a 32-bit platform (GOARCH=386), this test fails if the round-robin index can become negative.
 func TestRoundRobinCounterOverflow(t *testing.T) {
 	c := dialNodes(t, []*fakeNode{startNode(t, func(*fakeNode) {}), startNode(t, func(*fakeNode) {})})
-	for _, turns := range []uint32{math.MaxInt32 - 1, math.MaxUint32 - 1} {
-		c.endpoints.turn.Store(turns)
+	for _, cursor := range []uint32{math.MaxInt32 - 1, math.MaxUint32 - 1} {
+		c.endpoints.cursor.Store(cursor)
 		for range 4 {
 			if c.endpoints.next(nil) == nil {
 				t.Error("no endpoint")

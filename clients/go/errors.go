@@ -283,10 +283,10 @@ type failure struct {
 	detail  *kindredv1.ErrorDetail
 	// sent is false only if the request definitely did not reach a server.
 	sent bool
-	// noConnection explains why the connection failed. It is nil if the client connected or the cause is unknown.
-	noConnection *noConnection
-	// ofStream is true if a pipeline's stream ended. The cause may be unrelated to this particular operation.
-	ofStream bool
+	// connectFailure explains why the connection failed. It is nil if the client connected or the cause is unknown.
+	connectFailure *connectFailure
+	// streamEnded is true if a pipeline's stream ended. The cause may be unrelated to this particular operation.
+	streamEnded bool
 	// tokenExpired is true if the stream's access token expired while the stream was open.
 	tokenExpired bool
 }
@@ -301,7 +301,7 @@ func failureOf(err error, sent bool) failure {
 		}
 	}
 	if f.code == codes.Unavailable && f.detail == nil {
-		f.noConnection = noConnectionOf(f.message)
+		f.connectFailure = parseConnectFailure(f.message)
 	}
 	return f
 }
@@ -324,12 +324,12 @@ func (f failure) outcome() Outcome {
 	}
 }
 
-// worthRetrying reports whether a retry is safe and may succeed. ended is true if the caller has given up.
-func (f failure) worthRetrying(ended bool) bool {
+// retryable reports whether a retry is safe and may succeed. ended is true if the caller has given up.
+func (f failure) retryable(ended bool) bool {
 	if ended {
 		return false
 	}
-	if f.ofStream || f.tokenExpired {
+	if f.streamEnded || f.tokenExpired {
 		return true
 	}
 	if f.detail != nil {
@@ -377,8 +377,8 @@ func detailFromProto(d *kindredv1.ErrorDetail) *ErrorDetail {
 	return detail
 }
 
-// notBegun returns the error for an operation that was abandoned before its first attempt.
-func notBegun(op operation, code codes.Code, cause error) *Error {
+// notStarted returns the error for an operation that was abandoned before its first attempt.
+func notStarted(op operation, code codes.Code, cause error) *Error {
 	e := &Error{Op: op.name, Code: code, Message: cause.Error(), SafeToRetry: true, RequestID: op.requestID, cause: cause}
 	if op.write {
 		e.Outcome = OutcomeNotApplied
@@ -395,12 +395,12 @@ func tooLarge(op operation, field string, bytes, limit int) *Error {
 
 // invalidArgument returns the error for an operation that fails client-side validation.
 func invalidArgument(op operation, field, message string) *Error {
-	return refusal(op, codes.InvalidArgument, ReasonInvalidRequest, field+": "+message, &ErrorDetail{Field: field})
+	return rejection(op, codes.InvalidArgument, ReasonInvalidRequest, field+": "+message, &ErrorDetail{Field: field})
 }
 
-// refusal returns the error for an operation that wrote nothing, in the same form that a node would use.
-func refusal(op operation, code codes.Code, reason Reason, message string, detail *ErrorDetail) *Error {
-	e := notBegun(op, code, errors.New(message))
+// rejection returns the error for an operation that wrote nothing, in the same form that a node would use.
+func rejection(op operation, code codes.Code, reason Reason, message string, detail *ErrorDetail) *Error {
+	e := notStarted(op, code, errors.New(message))
 	e.Reason, e.Detail, e.cause = reason, detail, nil
 	return e
 }

@@ -71,7 +71,7 @@ func TestReadsHaveNoOutcome(t *testing.T) {
 	}
 }
 
-func TestEnumNames(t *testing.T) {
+func TestStringMethods(t *testing.T) {
 	tests := map[string]fmt.Stringer{
 		"NOT_ENOUGH_REPLICAS": ReasonNotEnoughReplicas,
 		"UNSPECIFIED":         BucketConsistency,

@@ -17,21 +17,22 @@ func WithExactCount() DataTypeOption {
 	return dataTypeOption(func(f *field) { f.exact = true })
 }
 
-// A row mirrors the entry that the stored counter keeps for one exact [Counter].
-type row struct {
+// A writer mirrors the state that the stored counter keeps for one exact [Counter].
+type writer struct {
 	writerID []byte
 	sequence uint64
 	// total is the sum of all confirmed additions.
 	total int64
-	// unsettled is true if a failed call may have added more than total. The next successful call removes that excess.
-	unsettled bool
+	// unconfirmed is true if a failed call may have added more than total. The next successful call removes that
+	// excess.
+	unconfirmed bool
 }
 
-// leaveOut makes the next call subtract n, the amount counted for callers that stopped waiting.
-func (r *row) leaveOut(n int64) {
+// subtract makes the next call remove n, the amount counted for callers that stopped waiting.
+func (r *writer) subtract(n int64) {
 	if n != 0 && fits(r.total, -n) {
 		r.total -= n
-		r.unsettled = true
+		r.unconfirmed = true
 	}
 }
 
@@ -39,43 +40,43 @@ func (r *row) leaveOut(n int64) {
 func (c *Counter) addTotal(ctx context.Context, n int64) (*kindredv1.MergedValue, error) {
 	isNew := false
 	for {
-		if c.row != nil && !c.row.unsettled && !fits(c.row.total, n) {
-			c.row = nil // The total would overflow 64 bits, so start a new row.
+		if c.writer != nil && !c.writer.unconfirmed && !fits(c.writer.total, n) {
+			c.writer = nil // The total would overflow 64 bits, so start a new writer.
 		}
-		if c.row == nil {
+		if c.writer == nil {
 			first, err := c.field.change(ctx, totalChange(&kindredv1.RunningTotal{}))
 			if err != nil {
 				return nil, err
 			}
-			c.row = &row{writerID: first.GetWriterId()}
+			c.writer = &writer{writerID: first.GetWriterId()}
 		}
 		added := n
-		if !fits(c.row.total, n) {
-			added = 0 // Reconcile this row first, because a new row can't remove its unconfirmed additions.
+		if !fits(c.writer.total, n) {
+			added = 0 // Reconcile this writer first, because a new writer can't remove its unconfirmed additions.
 		}
-		c.row.sequence++
-		total := c.row.total + added
+		c.writer.sequence++
+		total := c.writer.total + added
 		response, err := c.field.change(ctx, totalChange(&kindredv1.RunningTotal{
-			WriterId: c.row.writerID, Sequence: c.row.sequence, Total: total,
+			WriterId: c.writer.writerID, Sequence: c.writer.sequence, Total: total,
 		}))
 		if err == nil {
-			c.row.total, c.row.unsettled = total, false
+			c.writer.total, c.writer.unconfirmed = total, false
 			if added == n {
-				return c.field.shown(ctx, response)
+				return c.field.valueAfter(ctx, response)
 			}
 			continue
 		}
 		var failed *Error
 		if !errors.As(err, &failed) || failed.Outcome != OutcomeNotApplied {
-			c.row.unsettled = true
+			c.writer.unconfirmed = true
 		}
 		if !errors.Is(err, ErrWriterExpired) {
 			return nil, err
 		}
-		// A new row can't remove the old row's unconfirmed additions, so the caller must see the error.
-		unsettled := c.row.unsettled
-		c.row = nil
-		if isNew || unsettled {
+		// A new writer can't remove the old writer's unconfirmed additions, so the caller must see the error.
+		unconfirmed := c.writer.unconfirmed
+		c.writer = nil
+		if isNew || unconfirmed {
 			return nil, err
 		}
 		isNew = true

@@ -14,9 +14,9 @@ import (
 
 func TestExactCounterReportsWriterExpiryAfterUnknownOutcome(t *testing.T) {
 	type response = *kindredv1.UpdateResponse
-	begun := says(&kindredv1.UpdateResponse{WriterId: []byte("w")})
+	begun := returns(&kindredv1.UpdateResponse{WriterId: []byte("w")})
 	counted := func(n int64) func() (response, error) {
-		return says(&kindredv1.UpdateResponse{Value: &kindredv1.MergedValue{Count: &n}})
+		return returns(&kindredv1.UpdateResponse{Value: &kindredv1.MergedValue{Count: &n}})
 	}
 	open := unknown(ReasonContention)
 	open.SafeToRetry = false
@@ -33,7 +33,7 @@ func TestExactCounterReportsWriterExpiryAfterUnknownOutcome(t *testing.T) {
 		{5, 0, ErrOutcomeUnknown},
 		{2, 0, ErrWriterExpired},
 		{3, 3, nil},
-		{4, 4, nil}, // No outcome is unknown, so the counter starts a new row automatically.
+		{4, 4, nil}, // No outcome is unknown, so the counter starts a new writer automatically.
 	} {
 		if got, err := visits.Add(t.Context(), step.amount); got != step.want || !errors.Is(err, step.err) {
 			t.Errorf("adding %d: got %d, %v, want %d, %v", step.amount, got, err, step.want, step.err)
@@ -53,8 +53,8 @@ func adding(script map[int]func() error) func(*fakeNode) {
 	return func(n *fakeNode) {
 		n.onUpdate = func(_ context.Context, r *kindredv1.UpdateRequest) (*kindredv1.UpdateResponse, error) {
 			total := r.GetChanges()[0].GetRunningTotal()
-			if told := script[len(requests[*kindredv1.UpdateRequest](n))-1]; told != nil {
-				if err := told(); err != nil {
+			if override := script[len(requests[*kindredv1.UpdateRequest](n))-1]; override != nil {
+				if err := override(); err != nil {
 					return nil, err
 				}
 			}

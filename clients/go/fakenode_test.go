@@ -239,23 +239,23 @@ func versionOf(counter uint64, data string) *kindredv1.Version {
 }
 
 // script returns a handler that returns each response once, in order. Any further request fails the test.
-func script[Request, Response any](t *testing.T, answers ...func() (Response, error)) func(context.Context, Request) (Response, error) {
+func script[Request, Response any](t *testing.T, responses ...func() (Response, error)) func(context.Context, Request) (Response, error) {
 	var mu sync.Mutex
 	next := 0
 	return func(context.Context, Request) (Response, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		if next == len(answers) {
+		if next == len(responses) {
 			var none Response
 			t.Error("unexpected extra request")
 			return none, status.Error(codes.FailedPrecondition, "no scripted responses left")
 		}
 		next++
-		return answers[next-1]()
+		return responses[next-1]()
 	}
 }
 
-func says[Response any](response Response) func() (Response, error) {
+func returns[Response any](response Response) func() (Response, error) {
 	return func() (Response, error) { return response, nil }
 }
 

@@ -28,7 +28,7 @@ func (f *Future[T]) Wait(ctx context.Context) (T, error) {
 	case <-ctx.Done():
 	}
 	var none T
-	e := notBegun(f.op, codeOf(ctx.Err()), ctx.Err())
+	e := notStarted(f.op, codeOf(ctx.Err()), ctx.Err())
 	if f.op.write {
 		e.Outcome = OutcomeUnknown
 	}

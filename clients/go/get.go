@@ -113,7 +113,7 @@ func (c *Client) get(ctx context.Context, key Key, opts []ReadOption) (GetResult
 	if err := op.invalid(Value{}); err != nil {
 		return nil, err
 	}
-	response, err := unary(ctx, c, op, c.getRequest(key, opts), getPut)
+	response, err := unary(ctx, c, op, c.getRequest(key, opts), getPlain)
 	if err != nil {
 		return nil, err
 	}
@@ -223,8 +223,8 @@ func markRetry(request any) {
 	}
 }
 
-// refusal is like invalid, for a call without a value.
-func (op operation) refusal() error {
+// invalidKey is like invalid, for a call without a value.
+func (op operation) invalidKey() error {
 	return op.invalid(Value{})
 }
 

@@ -75,7 +75,7 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 		host, _ := os.Hostname()
 		o.holder = fmt.Sprint(host, " ", os.Getpid())
 	}
-	begun := time.Now()
+	start := time.Now()
 	a := acquisition{client: c, key: op.key, options: o}
 	for tries := 1; ; tries++ {
 		lock, taken, err := a.try(ctx)
@@ -87,7 +87,7 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 		}
 		delay := backoff(tries)
 		if o.wait >= 0 {
-			left := o.wait - time.Since(begun)
+			left := o.wait - time.Since(start)
 			if left <= 0 {
 				if err == nil {
 					return nil, heldByOther(op, taken, tries)
@@ -100,7 +100,7 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 			delay = min(delay, left)
 		}
 		if !sleep(ctx, delay) {
-			return nil, notBegun(op, codeOf(ctx.Err()), ctx.Err())
+			return nil, notStarted(op, codeOf(ctx.Err()), ctx.Err())
 		}
 	}
 }
@@ -167,7 +167,7 @@ func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
 		return nil, taken, nil
 	}
 	l.ctx, l.end = context.WithCancelCause(c.ctx)
-	go l.keep()
+	go l.keepAlive()
 	return l, nil, nil
 }
 
@@ -198,18 +198,18 @@ func (l *Lock) Context(ctx context.Context) (child context.Context, cancel conte
 func (l *Lock) Release() error {
 	l.end(nil)
 	opts := []DeleteOption{WithCausalContext(l.causal)}
-	for _, opt := range exact {
+	for _, opt := range linearizableOptions {
 		opts = append(opts, opt)
 	}
 	_, err := l.client.delete(context.Background(), l.key, opts)
-	if isOthers(err) {
+	if isSuperseded(err) {
 		return nil
 	}
 	return err
 }
 
-// keep renews the lock periodically until it is released or lost.
-func (l *Lock) keep() {
+// keepAlive renews the lock periodically until it is released or lost.
+func (l *Lock) keepAlive() {
 	// This interval leaves time for two renewals to fail before the lock expires.
 	interval := l.ttl * 3 / 10
 	next := l.until.Load().Add(interval - l.ttl)
@@ -242,11 +242,11 @@ func (l *Lock) keep() {
 func (l *Lock) touch(ctx context.Context) (held bool, err error) {
 	sent := time.Now()
 	opts := []TouchOption{WithTTL(l.ttl), WithCausalContext(l.causal)}
-	for _, opt := range exact {
+	for _, opt := range linearizableOptions {
 		opts = append(opts, opt)
 	}
 	touched, err := l.client.Touch(ctx, l.key.Bucket, l.key.Key, opts...)
-	if isOthers(err) {
+	if isSuperseded(err) {
 		return false, nil
 	}
 	if err != nil || !touched.Applied {
@@ -261,8 +261,9 @@ func (l *Lock) heldSince(sent time.Time) {
 	l.until.Store(&until)
 }
 
-// isOthers reports whether a write with the lock's causal context failed because another client has written the key.
-func isOthers(err error) bool {
+// isSuperseded reports whether a write with the lock's causal context failed because another client has written the
+// key.
+func isSuperseded(err error) bool {
 	return errors.Is(err, ErrConflict) || errors.Is(err, ErrRequestForgotten)
 }
 
@@ -271,7 +272,7 @@ func heldByOther(op operation, taken *CompareResult, tries int) error {
 	if found, ok := taken.Current.(*Found); ok {
 		message += fmt.Sprintf(" by %s", found.Value.Data)
 	}
-	e := refusal(op, codes.FailedPrecondition, ReasonKeyExists, message, &ErrorDetail{Context: taken.Context})
+	e := rejection(op, codes.FailedPrecondition, ReasonKeyExists, message, &ErrorDetail{Context: taken.Context})
 	e.Attempts = tries
 	return e
 }

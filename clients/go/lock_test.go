@@ -16,12 +16,12 @@ func written(revision uint64) *kindredv1.PutResponse {
 	return &kindredv1.PutResponse{Applied: proto.Bool(true), Revision: &revision, Context: []byte("ours"), VersionsHeld: 1}
 }
 
-func refused(revision uint64) *kindredv1.PutResponse {
+func rejected(revision uint64) *kindredv1.PutResponse {
 	return &kindredv1.PutResponse{Applied: proto.Bool(false), Revision: &revision, Context: []byte("theirs")}
 }
 
 func TestConditionalWritesUseLinearizableOptions(t *testing.T) {
-	n := startNode(t, func(n *fakeNode) { n.onPut = script[*kindredv1.PutRequest](t, says(written(7))) })
+	n := startNode(t, func(n *fakeNode) { n.onPut = script[*kindredv1.PutRequest](t, returns(written(7))) })
 	c := dialNodes(t, []*fakeNode{n}, WithWriteOptions(WithConsistency(One)))
 	result, err := c.CompareAndSet(t.Context(), "", "k", IfRevision(6), Value{}, WithTTL(time.Hour))
 	if err != nil || !result.Applied || result.Revision != 7 {
@@ -43,7 +43,7 @@ func TestFalseConditionAfterRetryIsDefiniteOnlyForRevisions(t *testing.T) {
 	}{{IfAbsent(), OutcomeUnknown}, {IfRevision(3), OutcomeNotApplied}} {
 		n := startNode(t, func(n *fakeNode) {
 			n.onPut = script[*kindredv1.PutRequest](t,
-				fails[*kindredv1.PutResponse](failing(codes.Aborted, unknown(ReasonContention))), says(refused(9)))
+				fails[*kindredv1.PutResponse](failing(codes.Aborted, unknown(ReasonContention))), returns(rejected(9)))
 		})
 		c := dialNodes(t, []*fakeNode{n})
 		result, err := c.CompareAndSet(t.Context(), "", "k", test.condition, Value{})
@@ -58,9 +58,9 @@ func TestFalseConditionAfterRetryIsDefiniteOnlyForRevisions(t *testing.T) {
 
 func TestConditionalWriteOnCRDTIsTypeMismatch(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
-		theirs := refused(9)
+		theirs := rejected(9)
 		theirs.Current = merged(&kindredv1.MergedValue{})
-		n.onPut = script[*kindredv1.PutRequest](t, says(theirs))
+		n.onPut = script[*kindredv1.PutRequest](t, returns(theirs))
 	})
 	c := dialNodes(t, []*fakeNode{n})
 	_, err := c.PutIfAbsent(t.Context(), "", "k", Value{}, WithCurrent())
@@ -72,7 +72,7 @@ func TestConditionalWriteOnCRDTIsTypeMismatch(t *testing.T) {
 // lockOf returns a lock whose renewals are handled by touched.
 func lockOf(t *testing.T, touched func(context.Context) (*kindredv1.TouchResponse, error), opts ...LockOption) (*Lock, *fakeNode) {
 	n := startNode(t, func(n *fakeNode) {
-		n.onPut = script[*kindredv1.PutRequest](t, says(refused(1)), says(written(7)))
+		n.onPut = script[*kindredv1.PutRequest](t, returns(rejected(1)), returns(written(7)))
 		n.onTouch = func(ctx context.Context, _ *kindredv1.TouchRequest) (*kindredv1.TouchResponse, error) {
 			return touched(ctx)
 		}

@@ -36,12 +36,12 @@ type Pipeline struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	mu     sync.Mutex
-	closed bool
-	lanes  map[*endpoint]*lane
-	// leaving holds streams that were opened with an outdated token. They accept no new operations and end once they
+	mu      sync.Mutex
+	closed  bool
+	streams map[*endpoint]*opStream
+	// draining holds streams that were opened with an outdated token. They accept no new operations and end once they
 	// are empty.
-	leaving     []*lane
+	draining    []*opStream
 	outstanding sync.WaitGroup
 }
 
@@ -55,7 +55,7 @@ func WithInFlight(n int) PipelineOption {
 
 // Pipeline starts a pipeline. Close it when it is no longer needed.
 func (c *Client) Pipeline(opts ...PipelineOption) *Pipeline {
-	p := &Pipeline{client: c, slots: make(chan struct{}, defaultInFlight), lanes: make(map[*endpoint]*lane)}
+	p := &Pipeline{client: c, slots: make(chan struct{}, defaultInFlight), streams: make(map[*endpoint]*opStream)}
 	p.ctx, p.cancel = context.WithCancel(c.ctx)
 	for _, opt := range opts {
 		opt(p)
@@ -180,15 +180,15 @@ func (p *Pipeline) enter(ctx context.Context, op operation) error {
 	select {
 	case p.slots <- struct{}{}:
 	case <-ctx.Done():
-		return notBegun(op, codeOf(ctx.Err()), ctx.Err())
+		return notStarted(op, codeOf(ctx.Err()), ctx.Err())
 	case <-p.ctx.Done():
-		return notBegun(op, codes.Canceled, ErrClosed)
+		return notStarted(op, codes.Canceled, ErrClosed)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed || p.ctx.Err() != nil {
 		<-p.slots
-		return notBegun(op, codes.Canceled, ErrClosed)
+		return notStarted(op, codes.Canceled, ErrClosed)
 	}
 	p.outstanding.Add(1)
 	return nil
@@ -202,36 +202,36 @@ func (p *Pipeline) leave() {
 // send queues an operation on the stream to its next endpoint.
 func (p *Pipeline) send(op *pipelined) {
 	op.endpoint = p.client.route(op.op.key, op.endpoint)
-	op.made++
-	for !p.lane(op.endpoint).add(op) {
+	op.count++
+	for !p.stream(op.endpoint).add(op) {
 		// That stream just ended. The next iteration opens a new one.
 	}
 }
 
-// lane returns the stream to an endpoint, opening one if needed.
-func (p *Pipeline) lane(e *endpoint) *lane {
+// stream returns the stream to an endpoint, opening one if needed.
+func (p *Pipeline) stream(e *endpoint) *opStream {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l := p.lanes[e]
-	if l == nil || l.hasEnded() {
-		l = newLane(p, e)
-		p.lanes[e] = l
-		go l.run()
+	s := p.streams[e]
+	if s == nil || s.hasEnded() {
+		s = newOpStream(p, e)
+		p.streams[e] = s
+		go s.run()
 	}
-	return l
+	return s
 }
 
 // renewed reports whether the access token has changed since the stream was opened. If so, it retires the stream so
 // that later operations open a new one.
-func (p *Pipeline) renewed(l *lane) bool {
-	if p.client.options.currentToken() == l.token {
+func (p *Pipeline) renewed(s *opStream) bool {
+	if p.client.options.currentToken() == s.token {
 		return false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.lanes[l.endpoint] == l {
-		delete(p.lanes, l.endpoint)
-		p.leaving = append(p.leaving, l)
+	if p.streams[s.endpoint] == s {
+		delete(p.streams, s.endpoint)
+		p.draining = append(p.draining, s)
 	}
 	return true
 }
@@ -269,14 +269,14 @@ func (p *Pipeline) sweep() {
 			return
 		}
 		p.mu.Lock()
-		p.leaving = slices.DeleteFunc(p.leaving, (*lane).endIfEmpty)
-		lanes := slices.Clone(p.leaving)
-		for _, l := range p.lanes {
-			lanes = append(lanes, l)
+		p.draining = slices.DeleteFunc(p.draining, (*opStream).endIfEmpty)
+		streams := slices.Clone(p.draining)
+		for _, s := range p.streams {
+			streams = append(streams, s)
 		}
 		p.mu.Unlock()
-		for _, l := range lanes {
-			l.expire(time.Now())
+		for _, s := range streams {
+			s.expire(time.Now())
 		}
 	}
 }

@@ -18,8 +18,8 @@ import (
 
 type pipelineStream = grpc.BidiStreamingServer[kindredv1.PipelineRequest, kindredv1.PipelineResponse]
 
-// echoing returns a handler that responds to each operation with its key, unless answer overrides the result.
-func echoing(n *fakeNode, answer func(*kindredv1.Operation) *kindredv1.OperationResult) func(pipelineStream) error {
+// echoing returns a handler that responds to each operation with its key, unless respond overrides the result.
+func echoing(n *fakeNode, respond func(*kindredv1.Operation) *kindredv1.OperationResult) func(pipelineStream) error {
 	return func(stream pipelineStream) error {
 		for {
 			request, err := stream.Recv()
@@ -32,7 +32,7 @@ func echoing(n *fakeNode, answer func(*kindredv1.Operation) *kindredv1.Operation
 			n.record(request)
 			response := new(kindredv1.PipelineResponse)
 			for _, op := range request.GetOperations() {
-				if result := answer(op); result != nil {
+				if result := respond(op); result != nil {
 					result.Id = op.GetId()
 					response.Results = append(response.Results, result)
 				}
@@ -105,7 +105,8 @@ func TestPipelineCompletesEachOperation(t *testing.T) {
 	}
 }
 
-// TestPipelineBatchesOperations stalls the stream and checks that the operations queued during the stall arrive in few messages.
+// TestPipelineBatchesOperations stalls the stream and checks that the operations queued during the stall arrive in few
+// messages.
 func TestPipelineBatchesOperations(t *testing.T) {
 	const count = 3000
 	read := make(chan struct{})
@@ -137,17 +138,17 @@ func TestPipelineBatchesOperations(t *testing.T) {
 		t.Errorf("%d operations arrived in %d messages", count, len(messages))
 	}
 	for _, message := range messages {
-		if len(message.GetOperations()) > groupOperationsMax {
+		if len(message.GetOperations()) > messageOperationsMax {
 			t.Errorf("a message has %d operations", len(message.GetOperations()))
 		}
 	}
 }
 
 func TestPipelineAppliesBackpressure(t *testing.T) {
-	answer := make(chan struct{})
+	respond := make(chan struct{})
 	n := startNode(t, func(n *fakeNode) {
 		n.onPipeline = echoing(n, func(op *kindredv1.Operation) *kindredv1.OperationResult {
-			<-answer
+			<-respond
 			return done(op)
 		})
 	})
@@ -160,7 +161,7 @@ func TestPipelineAppliesBackpressure(t *testing.T) {
 	if e := asError(t, err); e.Outcome != OutcomeNotApplied || e.Attempts != 0 || !errors.Is(err, context.Canceled) {
 		t.Errorf("got %+v", e)
 	}
-	close(answer)
+	close(respond)
 	third := p.Get(t.Context(), "", "3")
 	for _, f := range []*Future[GetResult]{first, second, third} {
 		if _, err := f.Result(); err != nil {
@@ -244,18 +245,18 @@ func TestPipelineRetriesItems(t *testing.T) {
 			switch {
 			case key == "busy" && seen[key] == 1:
 				return itemFailed(codes.ResourceExhausted, notApplied(ReasonNodeOverloaded))
-			case key == "refused":
+			case key == "rejected":
 				return itemFailed(codes.FailedPrecondition, notApplied(ReasonKeyExists))
 			}
 			return done(op)
 		})
 	})
 	p := dialNodes(t, []*fakeNode{n}).Pipeline()
-	busy, refused := p.Put(t.Context(), "", "busy", Value{}), p.Put(t.Context(), "", "refused", Value{})
+	busy, rejected := p.Put(t.Context(), "", "busy", Value{}), p.Put(t.Context(), "", "rejected", Value{})
 	if _, err := busy.Result(); err != nil {
 		t.Error(err)
 	}
-	_, err := refused.Result()
+	_, err := rejected.Result()
 	if e := asError(t, err); e.Reason != ReasonKeyExists || e.Outcome != OutcomeNotApplied || e.Attempts != 1 {
 		t.Errorf("got %+v", e)
 	}
@@ -276,10 +277,10 @@ func TestPipelineTimesOut(t *testing.T) {
 }
 
 func TestFutureWaitCanceled(t *testing.T) {
-	answer := make(chan struct{})
+	respond := make(chan struct{})
 	n := startNode(t, func(n *fakeNode) {
 		n.onPipeline = echoing(n, func(op *kindredv1.Operation) *kindredv1.OperationResult {
-			<-answer
+			<-respond
 			return done(op)
 		})
 	})
@@ -291,17 +292,17 @@ func TestFutureWaitCanceled(t *testing.T) {
 	if e := asError(t, err); e.Code != codes.Canceled || e.Outcome != OutcomeUnknown {
 		t.Errorf("got %+v", e)
 	}
-	close(answer)
+	close(respond)
 	if _, err := f.Wait(t.Context()); err != nil {
 		t.Errorf("the operation did not continue: %v", err)
 	}
 }
 
 func TestPipelineCloseWaits(t *testing.T) {
-	answer := make(chan struct{})
+	respond := make(chan struct{})
 	n := startNode(t, func(n *fakeNode) {
 		n.onPipeline = echoing(n, func(op *kindredv1.Operation) *kindredv1.OperationResult {
-			<-answer
+			<-respond
 			return done(op)
 		})
 	})
@@ -323,7 +324,7 @@ func TestPipelineCloseWaits(t *testing.T) {
 		t.Error("Close did not wait")
 	default:
 	}
-	close(answer)
+	close(respond)
 	if err := <-closed; err != nil {
 		t.Error(err)
 	}

@@ -39,12 +39,12 @@ func (c *Client) Homes(ctx context.Context, bucket, key string) ([]string, error
 	if c.routing == nil {
 		return nil, errors.New("kindred: looking up a key's replicas requires WithDirectRouting")
 	}
-	placement, err := c.routing.learned(ctx, Key{Bucket: bucket}.bucketName())
+	placement, err := c.routing.waitForPlacement(ctx, Key{Bucket: bucket}.bucketName())
 	if err != nil {
 		return nil, err
 	}
 	var ids []string
-	for _, index := range placement.homes(bucket, key) {
+	for _, index := range placement.replicas(bucket, key) {
 		ids = append(ids, placement.nodes[index].id)
 	}
 	return ids, nil
@@ -61,15 +61,15 @@ type routing struct {
 	client *Client
 
 	mu        sync.Mutex
-	asked     map[string]*question // By bucket.
-	endpoints map[string]*endpoint // By address. Includes both configured and discovered nodes.
+	fetches   map[string]*placementFetch // By bucket.
+	endpoints map[string]*endpoint       // By address. Includes both configured and discovered nodes.
 
 	known sync.Map // *placement by bucket
 	epoch atomic.Uint64
 }
 
-// A question is one GetPlacement call, either in flight or finished.
-type question struct {
+// A placementFetch is one GetPlacement call, either in flight or finished.
+type placementFetch struct {
 	at   time.Time
 	done chan struct{}
 	err  error
@@ -90,27 +90,27 @@ type placedNode struct {
 }
 
 func newRouting(c *Client) *routing {
-	r := &routing{client: c, asked: make(map[string]*question), endpoints: make(map[string]*endpoint)}
+	r := &routing{client: c, fetches: make(map[string]*placementFetch), endpoints: make(map[string]*endpoint)}
 	for _, e := range c.endpoints.all {
 		r.endpoints[e.address] = e
 	}
 	return r
 }
 
-// home returns the first reachable replica of key other than last. It returns nil if there is none or the placement is
-// not yet known.
-func (r *routing) home(key Key, last *endpoint) *endpoint {
+// replica returns the first reachable replica of key other than last. It returns nil if there is none or the placement
+// is not yet known.
+func (r *routing) replica(key Key, last *endpoint) *endpoint {
 	bucket := key.bucketName()
 	loaded, ok := r.known.Load(bucket)
 	if !ok {
-		r.ask(bucket)
+		r.refresh(bucket)
 		return nil
 	}
 	known := loaded.(*placement)
 	if epoch := r.epoch.Load(); epoch != 0 && epoch != known.epoch {
-		r.ask(bucket)
+		r.refresh(bucket)
 	}
-	for _, index := range known.homes(key.Bucket, key.Key) {
+	for _, index := range known.replicas(key.Bucket, key.Key) {
 		if e := known.nodes[index].endpoint; e != last && e.usable() {
 			return e
 		}
@@ -130,8 +130,8 @@ func (r *routing) usable(last *endpoint) *endpoint {
 	return nil
 }
 
-// homes returns a key's replicas as indexes into p.nodes.
-func (p *placement) homes(bucket, key string) []uint32 {
+// replicas returns a key's replicas as indexes into p.nodes.
+func (p *placement) replicas(bucket, key string) []uint32 {
 	// In Go, shifting by 64 yields 0, which is correct when there is only one partition.
 	partition := int(Token(bucket, key) >> (64 - p.bits))
 	return p.table[partition*p.replication : (partition+1)*p.replication]
@@ -143,38 +143,38 @@ func (r *routing) observe(epoch uint64) {
 	}
 }
 
-// learned returns a bucket's placement, waiting for it to be fetched if necessary.
-func (r *routing) learned(ctx context.Context, bucket string) (*placement, error) {
+// waitForPlacement returns a bucket's placement, waiting for it to be fetched if necessary.
+func (r *routing) waitForPlacement(ctx context.Context, bucket string) (*placement, error) {
 	for {
 		if known, ok := r.known.Load(bucket); ok {
 			return known.(*placement), nil
 		}
-		q := r.ask(bucket)
+		f := r.refresh(bucket)
 		select {
-		case <-q.done:
-			if q.err != nil {
-				return nil, q.err
+		case <-f.done:
+			if f.err != nil {
+				return nil, f.err
 			}
 		case <-ctx.Done():
-			return nil, notBegun(operation{name: "placement"}, codeOf(ctx.Err()), ctx.Err())
+			return nil, notStarted(operation{name: "placement"}, codeOf(ctx.Err()), ctx.Err())
 		}
 	}
 }
 
-// ask fetches a bucket's placement in the background, unless a fetch started within refreshInterval.
-func (r *routing) ask(bucket string) *question {
+// refresh fetches a bucket's placement in the background, unless a fetch started within refreshInterval.
+func (r *routing) refresh(bucket string) *placementFetch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if q := r.asked[bucket]; q != nil && time.Since(q.at) < refreshInterval {
-		return q
+	if f := r.fetches[bucket]; f != nil && time.Since(f.at) < refreshInterval {
+		return f
 	}
-	q := &question{at: time.Now(), done: make(chan struct{})}
-	r.asked[bucket] = q
+	f := &placementFetch{at: time.Now(), done: make(chan struct{})}
+	r.fetches[bucket] = f
 	go func() {
-		defer close(q.done)
-		q.err = r.fetch(bucket)
+		defer close(f.done)
+		f.err = r.fetch(bucket)
 	}()
-	return q
+	return f
 }
 
 func (r *routing) fetch(bucket string) error {
@@ -194,15 +194,15 @@ func (r *routing) fetch(bucket string) error {
 	}
 	known.waitForChannels(r.client.ctx)
 	if before, ok := r.known.Swap(bucket, known); ok {
-		r.leave(before.(*placement))
+		r.closeDeparted(before.(*placement))
 	}
 	r.observe(known.epoch)
 	return nil
 }
 
-// leave closes the channels to nodes that have left the cluster, meaning nodes that are in before but in no current
-// placement. It waits first so that in-flight calls can finish.
-func (r *routing) leave(before *placement) {
+// closeDeparted closes the channels to nodes that have left the cluster, meaning nodes that are in before but in no
+// current placement. It waits first so that in-flight calls can finish.
+func (r *routing) closeDeparted(before *placement) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	present := make(map[*endpoint]bool)

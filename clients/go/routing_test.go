@@ -55,8 +55,8 @@ func threeNodes(t *testing.T, replication int) []*fakeNode {
 			r.Nodes = append(r.Nodes, &kindredv1.PlacementNode{Id: fmt.Sprint("n", i), Address: n.address})
 		}
 		for p := range 4 {
-			for home := range replication {
-				r.Homes = append(r.Homes, uint32((p+home)%3))
+			for replica := range replication {
+				r.Homes = append(r.Homes, uint32((p+replica)%3))
 			}
 		}
 		return r, nil
@@ -74,22 +74,22 @@ func TestDirectRouting(t *testing.T) {
 	keys := make([][]string, 3)
 	for i := range 200 {
 		key := fmt.Sprint(i)
-		home := int(Token("", key)>>62) % 3
+		replica := int(Token("", key)>>62) % 3
 		ids, err := c.Homes(t.Context(), "", key)
-		if want := []string{fmt.Sprint("n", home), fmt.Sprint("n", (home+1)%3)}; err != nil || !slices.Equal(ids, want) {
+		if want := []string{fmt.Sprint("n", replica), fmt.Sprint("n", (replica+1)%3)}; err != nil || !slices.Equal(ids, want) {
 			t.Fatalf("replicas of %q: got %v, %v, want %v", key, ids, err, want)
 		}
-		keys[home] = append(keys[home], key)
+		keys[replica] = append(keys[replica], key)
 	}
-	for home := range keys {
-		before := len(requests[*kindredv1.GetRequest](nodes[home]))
-		for _, key := range keys[home] {
+	for replica := range keys {
+		before := len(requests[*kindredv1.GetRequest](nodes[replica]))
+		for _, key := range keys[replica] {
 			if _, err := c.Get(t.Context(), "", key); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if got := len(requests[*kindredv1.GetRequest](nodes[home])) - before; got != len(keys[home]) {
-			t.Errorf("node %d got %d of the %d reads for its keys", home, got, len(keys[home]))
+		if got := len(requests[*kindredv1.GetRequest](nodes[replica])) - before; got != len(keys[replica]) {
+			t.Errorf("node %d got %d of the %d reads for its keys", replica, got, len(keys[replica]))
 		}
 	}
 
@@ -110,9 +110,9 @@ func TestPlacementIsRefetchedAfterMapChange(t *testing.T) {
 	epoch := uint64(1)
 	n := startNode(t, func(n *fakeNode) {
 		n.onPlacement = func(*kindredv1.GetPlacementRequest) (*kindredv1.GetPlacementResponse, error) {
-			answered := uint64(len(requests[*kindredv1.GetPlacementRequest](n)))
+			served := uint64(len(requests[*kindredv1.GetPlacementRequest](n)))
 			return &kindredv1.GetPlacementResponse{
-				TopologyEpoch: answered, Hash: "xxh64", Replication: 1, Homes: []uint32{0},
+				TopologyEpoch: served, Hash: "xxh64", Replication: 1, Homes: []uint32{0},
 				Nodes: []*kindredv1.PlacementNode{{Id: "n1", Address: n.address}},
 			}, nil
 		}
@@ -134,10 +134,10 @@ func TestPlacementIsRefetchedAfterMapChange(t *testing.T) {
 
 func TestRoutingDropsDepartedNodes(t *testing.T) {
 	var nodes []*fakeNode
-	var layout atomic.Uint64
+	var mapVersion atomic.Uint64
 	// Map version 1 has nodes 0 and 1, version 2 has nodes 1 and 2, and so on. The higher-numbered node holds all keys.
 	onPlacement := func(*kindredv1.GetPlacementRequest) (*kindredv1.GetPlacementResponse, error) {
-		epoch := layout.Load()
+		epoch := mapVersion.Load()
 		r := &kindredv1.GetPlacementResponse{TopologyEpoch: epoch, Hash: "xxh64", Replication: 1, Homes: []uint32{1}}
 		for _, n := range nodes[epoch-1 : epoch+1] {
 			r.Nodes = append(r.Nodes, &kindredv1.PlacementNode{Id: n.address, Address: n.address})
@@ -147,10 +147,10 @@ func TestRoutingDropsDepartedNodes(t *testing.T) {
 	for range 4 {
 		nodes = append(nodes, startNode(t, func(n *fakeNode) { n.onPlacement = onPlacement }))
 	}
-	layout.Store(1)
+	mapVersion.Store(1)
 	c := dialNodes(t, nodes[:1], WithDirectRouting())
 	change := func(epoch uint64) {
-		layout.Store(epoch)
+		mapVersion.Store(epoch)
 		c.observe(epoch)
 		waitUntil(t, "the client knows the new replica", func() bool {
 			c.route(Key{Key: "k"}, nil)

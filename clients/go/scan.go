@@ -25,8 +25,8 @@ type RangeOption interface {
 type scanSettings struct {
 	request *kindredv1.ScanRequest
 	token   string
-	// isEmpty is true if the limit is less than 1.
-	isEmpty bool
+	// invalidLimit is true if the limit is less than 1.
+	invalidLimit bool
 }
 
 // WithPrefix selects keys that start with prefix.
@@ -72,7 +72,7 @@ func (reverseOption) applyToScan(s *scanSettings) { s.request.Reverse = true }
 type limitOption int
 
 func (n limitOption) applyToScan(s *scanSettings) {
-	s.isEmpty = n < 1
+	s.invalidLimit = n < 1
 	s.request.Limit = uint64(max(n, 0))
 }
 
@@ -107,7 +107,7 @@ type Scan[T any] struct {
 	client   *Client
 	request  *kindredv1.ScanRequest
 	item     func(*kindredv1.ScanRow) T
-	refused  error
+	invalid  error
 	done     bool
 	atLimit  bool
 	progress ScanProgress
@@ -159,12 +159,12 @@ func newScan[T any](
 		opt.applyToScan(s)
 	}
 	op := operation{name: "scan", key: Key{Bucket: bucket}}
-	scan := &Scan[T]{client: c, request: s.request, item: item, refused: op.refusal()}
-	if s.isEmpty {
-		scan.refused = invalidArgument(op, "limit", "must be at least 1")
+	scan := &Scan[T]{client: c, request: s.request, item: item, invalid: op.invalidKey()}
+	if s.invalidLimit {
+		scan.invalid = invalidArgument(op, "limit", "must be at least 1")
 	}
 	if token, err := tokenBytes(op, s.token); err != nil {
-		scan.refused = err
+		scan.invalid = err
 	} else {
 		s.request.ResumeToken = token
 	}
@@ -176,7 +176,7 @@ func newScan[T any](
 // [WithTimeout]). Breaking out of the loop cancels the call, and a later loop continues from [Scan.ResumeToken].
 func (s *Scan[T]) All(ctx context.Context) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		err := s.refused
+		err := s.invalid
 		if err == nil && !s.done && !s.atLimit {
 			err = follow(ctx, s.client, operation{name: "scan"}, s.open, func(m *kindredv1.ScanResponse) bool {
 				for _, row := range m.GetRows() {
@@ -184,7 +184,7 @@ func (s *Scan[T]) All(ctx context.Context) iter.Seq2[T, error] {
 						return false
 					}
 				}
-				s.used(m)
+				s.advance(m)
 				return !s.done && !s.atLimit
 			})
 		}
@@ -199,7 +199,7 @@ func (s *Scan[T]) open(ctx context.Context, e *endpoint) (grpc.ServerStreamingCl
 	return e.kv.Scan(ctx, s.request)
 }
 
-func (s *Scan[T]) used(m *kindredv1.ScanResponse) {
+func (s *Scan[T]) advance(m *kindredv1.ScanResponse) {
 	s.request.ResumeToken = m.GetResumeToken()
 	s.done = m.GetDone()
 	if rows := uint64(len(m.GetRows())); s.request.Limit > 0 {

@@ -33,8 +33,8 @@ type Session struct {
 type sessionKey struct {
 	key     Key
 	context CausalContext
-	// turn is full while an operation is running. It is a channel rather than a mutex so that waiting can be canceled.
-	turn chan struct{}
+	// lock is full while an operation is running. It is a channel rather than a mutex so that waiting can be canceled.
+	lock chan struct{}
 	// users counts the running and waiting operations. A key that is in use is never evicted.
 	users int
 }
@@ -148,11 +148,11 @@ func (s *Session) do(ctx context.Context, op operation, once func(seen CausalCon
 	k := s.enter(op.key.normal())
 	defer s.leave(k)
 	select {
-	case k.turn <- struct{}{}:
+	case k.lock <- struct{}{}:
 	case <-ctx.Done():
-		return notBegun(op, codeOf(ctx.Err()), ctx.Err())
+		return notStarted(op, codeOf(ctx.Err()), ctx.Err())
 	}
-	defer func() { <-k.turn }()
+	defer func() { <-k.lock }()
 	seen, err := once(k.context)
 	if !seen.IsZero() {
 		k.context = seen
@@ -167,7 +167,7 @@ func (s *Session) enter(key Key) *sessionKey {
 	if ok {
 		s.used.MoveToFront(element)
 	} else {
-		element = s.used.PushFront(&sessionKey{key: key, turn: make(chan struct{}, 1)})
+		element = s.used.PushFront(&sessionKey{key: key, lock: make(chan struct{}, 1)})
 		s.keys[key] = element
 	}
 	k := element.Value.(*sessionKey)

@@ -15,7 +15,7 @@ import (
 func TestSessionCarriesContexts(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onPut = script[*kindredv1.PutRequest](t, held("c1", 1), held("c3", 1))
-		n.onGet = script[*kindredv1.GetRequest](t, says(found("c2", "a")), says(absent("c5")))
+		n.onGet = script[*kindredv1.GetRequest](t, returns(found("c2", "a")), returns(absent("c5")))
 	})
 	c := dialNodes(t, []*fakeNode{n})
 	s := c.Session()
@@ -53,7 +53,7 @@ func TestSessionCarriesContexts(t *testing.T) {
 func TestSessionUpdates(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onPut = script[*kindredv1.PutRequest](t, held("c1", 1), held("c3", 1), held("c4", 1))
-		n.onGet = script[*kindredv1.GetRequest](t, says(found("c2", "a")))
+		n.onGet = script[*kindredv1.GetRequest](t, returns(found("c2", "a")))
 	})
 	s := dialNodes(t, []*fakeNode{n}).Session()
 	if _, err := s.Put(t.Context(), "", "k", Value{}); err != nil {
@@ -76,7 +76,7 @@ func TestSessionUpdates(t *testing.T) {
 
 func TestSessionRecordsContextOfConflictedUpdate(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
-		n.onGet = script[*kindredv1.GetRequest](t, says(absent("c1")), says(conflict("c3", "a", "b")), says(found("c4", "ab")))
+		n.onGet = script[*kindredv1.GetRequest](t, returns(absent("c1")), returns(conflict("c3", "a", "b")), returns(found("c4", "ab")))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 2))
 	})
 	s := dialNodes(t, []*fakeNode{n}, WithUpdateAttempts(1)).Session()
@@ -145,17 +145,17 @@ func TestSessionEvictsLeastRecentlyUsedKey(t *testing.T) {
 
 func TestSessionSerializesOperationsPerKey(t *testing.T) {
 	var mu sync.Mutex
-	answered := 0
+	served := 0
 	n := startNode(t, func(n *fakeNode) {
 		n.onPut = func(_ context.Context, r *kindredv1.PutRequest) (*kindredv1.PutResponse, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			seen := contextOf(r)
-			if want := strconv.Itoa(answered); seen != want && answered > 0 {
+			if want := strconv.Itoa(served); seen != want && served > 0 {
 				t.Errorf("got context %q, want %q", seen, want)
 			}
-			answered++
-			return &kindredv1.PutResponse{Context: []byte(strconv.Itoa(answered)), VersionsHeld: 1}, nil
+			served++
+			return &kindredv1.PutResponse{Context: []byte(strconv.Itoa(served)), VersionsHeld: 1}, nil
 		}
 	})
 	s := dialNodes(t, []*fakeNode{n}).Session()

@@ -27,19 +27,19 @@ func follow[Message any](
 	// A watch never ends on its own, so cancel the stream when the client is closed.
 	defer context.AfterFunc(c.ctx, cancel)()
 	if err := cmp.Or(c.closedError(), ctx.Err()); err != nil {
-		return notBegun(op, codeOf(err), err)
+		return notStarted(op, codeOf(err), err)
 	}
 	a := &attempts{op: op, limit: math.MaxInt}
-	var giveUp time.Time
+	var deadline time.Time
 	for {
 		a.endpoint = c.route(op.key, a.endpoint)
-		a.made++
+		a.count++
 		stream, err := open(ctx, a.endpoint)
 		delivered := false
 		for err == nil {
 			var message *Message
 			if message, err = stream.Recv(); err == nil {
-				a.made, a.mistake, delivered = 1, "", true
+				a.count, a.misconfigured, delivered = 1, "", true
 				if !take(message) {
 					return nil
 				}
@@ -48,21 +48,22 @@ func follow[Message any](
 		if errors.Is(err, io.EOF) {
 			err = status.Error(codes.Unavailable, "the server ended the stream")
 		}
-		if a.made == 1 {
-			giveUp = time.Now().Add(c.options.timeout)
+		if a.count == 1 {
+			deadline = time.Now().Add(c.options.timeout)
 		}
 		ended := cmp.Or(c.closedError(), ctx.Err())
 		f := failureOf(err, true)
-		// A node ends a stream when its token expires. If the stream has delivered a message, the token was valid, so the
-		// stream is reopened with the current one. A token that is rejected before the first message is a permanent failure.
+		// A node ends a stream when its token expires. If the stream has delivered a message, the token was valid, so
+		// the stream is reopened with the current one. A token that is rejected before the first message is a permanent
+		// failure.
 		f.tokenExpired = delivered && f.code == codes.Unauthenticated
 		failed := a.failed(f, ended)
-		delay, again := a.next(f, ended != nil, time.Until(giveUp))
+		delay, again := a.next(f, ended != nil, time.Until(deadline))
 		if !again {
 			return failed
 		}
 		if !sleep(ctx, delay) {
-			return failed.endedBy(cmp.Or(c.closedError(), ctx.Err()))
+			return failed.interruptedBy(cmp.Or(c.closedError(), ctx.Err()))
 		}
 	}
 }

@@ -112,9 +112,9 @@ type update struct {
 	left int
 	// deadline is the time after which no new read-modify-write cycle may start.
 	deadline time.Time
-	// races counts the cycles that raced with another writer. roundBegan is the start time of the last cycle.
+	// races counts the cycles that raced with another writer. cycleStart is the start time of the last cycle.
 	races      int
-	roundBegan time.Time
+	cycleStart time.Time
 	// versions and context come from the last read. After a successful write, versions is nil and context is the
 	// write's context.
 	versions []Version
@@ -137,7 +137,7 @@ func (c *Client) newUpdate(key Key, change func(*Value) (Change, error), opts []
 }
 
 func (u *update) run(ctx context.Context) (*UpdateResult, error) {
-	if err := u.refused(); err != nil {
+	if err := u.validate(); err != nil {
 		return nil, err
 	}
 	var ok bool
@@ -159,7 +159,7 @@ func (u *update) run(ctx context.Context) (*UpdateResult, error) {
 		}
 		result, err := u.write(ctx, change)
 		if err == nil {
-			return u.settle(ctx, change, result)
+			return u.mergeSiblings(ctx, change, result)
 		}
 		if !lostRace(err) {
 			return nil, err
@@ -174,12 +174,12 @@ func (u *update) run(ctx context.Context) (*UpdateResult, error) {
 // there is no time left.
 func (u *update) pause(ctx context.Context) bool {
 	u.races++
-	delay := raceBackoff(u.races, time.Since(u.roundBegan))
+	delay := raceBackoff(u.races, time.Since(u.cycleStart))
 	return delay < time.Until(u.deadline) && sleep(ctx, delay)
 }
 
-// refused returns an error if the read options would make the update supersede data that it has not seen.
-func (u *update) refused() error {
+// validate returns an error if the read options would make the update supersede data that it has not seen.
+func (u *update) validate() error {
 	o := new(kindredv1.ReadOptions)
 	for _, opt := range u.readOptions {
 		opt.applyToRead(o)
@@ -194,17 +194,17 @@ func (u *update) refused() error {
 	return nil
 }
 
-// completely is applied last to a read, so that it returns all versions and their data regardless of the client's
+// readAllVersions is applied last to a read, so that it returns all versions and their data regardless of the client's
 // defaults.
-var completely = readOption(func(o *kindredv1.ReadOptions) {
+var readAllVersions = readOption(func(o *kindredv1.ReadOptions) {
 	o.OnConflict = kindredv1.ConflictMode_CONFLICT_MODE_RETURN_ALL
 	o.OmitData = false
 })
 
-// settle merges the siblings that raced with an applied write. If another writer has already seen that write, merging
-// is left to that writer. This guarantees that some update always finishes, and that the last one leaves a single
-// version.
-func (u *update) settle(ctx context.Context, written Change, result *WriteResult) (*UpdateResult, error) {
+// mergeSiblings resolves the versions that raced with an applied write. If another writer has already seen that write,
+// merging is left to that writer. This guarantees that some update always finishes, and that the last one leaves a
+// single version.
+func (u *update) mergeSiblings(ctx context.Context, written Change, result *WriteResult) (*UpdateResult, error) {
 	updated := &UpdateResult{Context: result.Context, VersionsHeld: result.VersionsHeld}
 	if written.kind == store {
 		updated.Value = &written.value
@@ -261,9 +261,9 @@ func timedOut(err error) bool {
 
 // read returns the key's merged value, or nil if it is absent. It saves the versions and context in u.
 func (u *update) read(ctx context.Context, more ...ReadOption) (*Value, error) {
-	u.roundBegan = time.Now()
+	u.cycleStart = time.Now()
 	opts := append(u.readOptions[:len(u.readOptions):len(u.readOptions)], more...)
-	opts = append(opts, completely)
+	opts = append(opts, readAllVersions)
 	result, err := u.client.get(ctx, u.key, opts)
 	if err != nil {
 		return nil, err

@@ -33,14 +33,14 @@ func joining(siblings []Version) (*Value, error) {
 }
 
 func held(causal string, versions uint32) func() (*kindredv1.PutResponse, error) {
-	return says(&kindredv1.PutResponse{Context: []byte(causal), VersionsHeld: versions})
+	return returns(&kindredv1.PutResponse{Context: []byte(causal), VersionsHeld: versions})
 }
 
 func contextOf(r *kindredv1.PutRequest) string { return string(r.GetContext()) }
 
 func TestUpdateWritesWithTheContextOfItsRead(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
-		n.onGet = script[*kindredv1.GetRequest](t, says(found("c1", "a")))
+		n.onGet = script[*kindredv1.GetRequest](t, returns(found("c1", "a")))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 1))
 	})
 	c := dialNodes(t, []*fakeNode{n})
@@ -63,7 +63,7 @@ func TestUpdateWritesWithTheContextOfItsRead(t *testing.T) {
 
 func TestUpdateResolvesSiblingsOnRead(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
-		n.onGet = script[*kindredv1.GetRequest](t, says(conflict("c1", "a", "b")))
+		n.onGet = script[*kindredv1.GetRequest](t, returns(conflict("c1", "a", "b")))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 1))
 	})
 	c := dialNodes(t, []*fakeNode{n}, WithResolver("", joining))
@@ -79,7 +79,7 @@ func TestUpdateResolvesSiblingsOnRead(t *testing.T) {
 
 func TestUpdateResolvesSiblingsAfterWrite(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
-		n.onGet = script[*kindredv1.GetRequest](t, says(absent("c1")), says(conflict("c3", "x", "y")))
+		n.onGet = script[*kindredv1.GetRequest](t, returns(absent("c1")), returns(conflict("c3", "x", "y")))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 2), held("c4", 1))
 	})
 	c := dialNodes(t, []*fakeNode{n})
@@ -113,7 +113,7 @@ func TestUpdateWithoutAResolverKeepsNewSiblings(t *testing.T) {
 
 func TestUpdateWithoutAResolverReportsSiblings(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
-		n.onGet = script[*kindredv1.GetRequest](t, says(conflict("c1", "a", "b")))
+		n.onGet = script[*kindredv1.GetRequest](t, returns(conflict("c1", "a", "b")))
 		n.onPut = script[*kindredv1.PutRequest, *kindredv1.PutResponse](t)
 	})
 	c := dialNodes(t, []*fakeNode{n})
@@ -130,7 +130,7 @@ func TestUpdateWithoutAResolverReportsSiblings(t *testing.T) {
 
 func TestUpdateRetriesAfterLostRace(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
-		n.onGet = script[*kindredv1.GetRequest](t, says(found("c1", "a")), says(found("c2", "b")))
+		n.onGet = script[*kindredv1.GetRequest](t, returns(found("c1", "a")), returns(found("c2", "b")))
 		n.onPut = script[*kindredv1.PutRequest](t,
 			fails[*kindredv1.PutResponse](failing(codes.FailedPrecondition, notApplied(ReasonTooManySiblings))),
 			held("c3", 1))
@@ -170,7 +170,7 @@ func TestUpdateLimitsAttempts(t *testing.T) {
 func TestUpdateLimitsMergeAttempts(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onGet = script[*kindredv1.GetRequest](t,
-			says(absent("c0")), says(conflict("c2", "a", "b")), says(conflict("c4", "a", "b")), says(conflict("c6", "d", "e", "f")))
+			returns(absent("c0")), returns(conflict("c2", "a", "b")), returns(conflict("c4", "a", "b")), returns(conflict("c6", "d", "e", "f")))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c1", 2), held("c3", 2), held("c5", 2))
 	})
 	c := dialNodes(t, []*fakeNode{n}, WithUpdateAttempts(3))
@@ -186,8 +186,8 @@ func TestUpdateLeavesMergingToLaterWriter(t *testing.T) {
 	merged := conflict("c3", "xz", "y")
 	merged.Versions[0].Clock = &kindredv1.VectorClock{Entries: []*kindredv1.Dot{{Replica: 7, Epoch: 1, Counter: 5}}}
 	n := startNode(t, func(n *fakeNode) {
-		n.onGet = script[*kindredv1.GetRequest](t, says(absent("c1")), says(merged))
-		n.onPut = script[*kindredv1.PutRequest](t, says(&kindredv1.PutResponse{
+		n.onGet = script[*kindredv1.GetRequest](t, returns(absent("c1")), returns(merged))
+		n.onPut = script[*kindredv1.PutRequest](t, returns(&kindredv1.PutResponse{
 			Context: []byte("c2"), VersionsHeld: 2, Dot: &kindredv1.Dot{Replica: 7, Epoch: 1, Counter: 4},
 		}))
 	})
@@ -218,7 +218,7 @@ func TestUpdateSucceedsIfTimeRunsOutAfterItsWrite(t *testing.T) {
 
 func TestUpdateRemovesAndKeeps(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
-		n.onGet = script[*kindredv1.GetRequest](t, says(found("c1", "a")), says(found("c1", "a")))
+		n.onGet = script[*kindredv1.GetRequest](t, returns(found("c1", "a")), returns(found("c1", "a")))
 		n.onPut = script[*kindredv1.PutRequest, *kindredv1.PutResponse](t)
 	})
 	c := dialNodes(t, []*fakeNode{n})
@@ -239,16 +239,16 @@ func TestUpdateRemovesAndKeeps(t *testing.T) {
 func TestUpdateReturnsCallbackError(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) { n.onPut = script[*kindredv1.PutRequest, *kindredv1.PutResponse](t) })
 	c := dialNodes(t, []*fakeNode{n})
-	refused := fmt.Errorf("no")
-	_, err := c.Update(t.Context(), "", "k", func(*Value) (Change, error) { return Keep(), refused })
-	if !errors.Is(err, refused) {
+	rejected := fmt.Errorf("no")
+	_, err := c.Update(t.Context(), "", "k", func(*Value) (Change, error) { return Keep(), rejected })
+	if !errors.Is(err, rejected) {
 		t.Errorf("got %v", err)
 	}
 }
 
 func TestUpdateReturnsWriteContextIfRereadFails(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
-		n.onGet = script[*kindredv1.GetRequest](t, says(found("c1", "a")),
+		n.onGet = script[*kindredv1.GetRequest](t, returns(found("c1", "a")),
 			fails[*kindredv1.GetResponse](failing(codes.FailedPrecondition, &kindredv1.ErrorDetail{})))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 2))
 	})
@@ -263,7 +263,7 @@ func TestUpdateReturnsWriteContextIfRereadFails(t *testing.T) {
 
 func TestUpdateReadsAllVersionsDespiteDefaults(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
-		n.onGet = script[*kindredv1.GetRequest](t, says(absent("c1")), says(conflict("c3", "x", "y")))
+		n.onGet = script[*kindredv1.GetRequest](t, returns(absent("c1")), returns(conflict("c3", "x", "y")))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 2), held("c4", 1))
 	})
 	c := dialNodes(t, []*fakeNode{n}, WithReadOptions(WithConflictMode(PickLatest), WithoutData()))
@@ -294,7 +294,7 @@ func TestUpdateRejectsPartialReadOptions(t *testing.T) {
 
 func TestUpdateKeepsSiblingExpiry(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
-		n.onGet = script[*kindredv1.GetRequest](t, says(absent("c1")), says(conflict("c3", "x", "y")))
+		n.onGet = script[*kindredv1.GetRequest](t, returns(absent("c1")), returns(conflict("c3", "x", "y")))
 		n.onPut = script[*kindredv1.PutRequest](t, held("c2", 2), held("c4", 1))
 	})
 	c := dialNodes(t, []*fakeNode{n})

@@ -77,7 +77,7 @@ func (*Synced) isWatchEvent()    {}
 type Watch struct {
 	client        *Client
 	request       *kindredv1.WatchRequest
-	refused       error
+	invalid       error
 	completeUntil time.Time
 }
 
@@ -90,17 +90,17 @@ func (c *Client) Watch(bucket string, opts ...WatchOption) *Watch {
 		opt.applyToWatch(s)
 	}
 	op := operation{name: "watch", key: Key{Bucket: bucket}}
-	w := &Watch{client: c, request: s.request, refused: op.refusal()}
+	w := &Watch{client: c, request: s.request, invalid: op.invalidKey()}
 	if s.key == nil {
 		s.request.Target = &kindredv1.WatchRequest_Range{Range: s.keys}
 	} else {
 		s.request.Target = &kindredv1.WatchRequest_Key{Key: Key{bucket, *s.key}.proto()}
 		if s.hasRange {
-			w.refused = invalidArgument(op, "target", "specify a key or a range, not both")
+			w.invalid = invalidArgument(op, "target", "specify a key or a range, not both")
 		}
 	}
 	if token, err := tokenBytes(op, s.token); err != nil {
-		w.refused = err
+		w.invalid = err
 	} else {
 		s.request.ResumeToken = token
 	}
@@ -112,7 +112,7 @@ func (c *Client) Watch(bucket string, opts ...WatchOption) *Watch {
 // [Watch.ResumeToken].
 func (w *Watch) All(ctx context.Context) iter.Seq2[WatchEvent, error] {
 	return func(yield func(WatchEvent, error) bool) {
-		err := w.refused
+		err := w.invalid
 		if err == nil {
 			err = follow(ctx, w.client, operation{name: "watch"}, w.open, func(m *kindredv1.WatchResponse) bool {
 				for _, event := range eventsOf(m) {

@@ -72,7 +72,7 @@ func TestWatchEndsOnCancelOrClientClose(t *testing.T) {
 		}
 	})
 	c := dialNodes(t, []*fakeNode{n})
-	endedBy := func(ctx context.Context, end func()) (last error) {
+	interruptedBy := func(ctx context.Context, end func()) (last error) {
 		for _, err := range c.Watch("b").All(ctx) {
 			end()
 			last = err
@@ -80,10 +80,10 @@ func TestWatchEndsOnCancelOrClientClose(t *testing.T) {
 		return last
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	if err := endedBy(ctx, cancel); !errors.Is(err, context.Canceled) {
+	if err := interruptedBy(ctx, cancel); !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
-	if err := endedBy(t.Context(), func() { c.Close() }); !errors.Is(err, ErrClosed) {
+	if err := interruptedBy(t.Context(), func() { c.Close() }); !errors.Is(err, ErrClosed) {
 		t.Error(err)
 	}
 	for _, err := range c.Watch("b", WithKey("a"), WithPrefix("a")).All(t.Context()) {

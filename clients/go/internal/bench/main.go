@@ -231,8 +231,8 @@ func pipelined[T any](
 
 // stubs calls the generated clients in round-robin order, as a program without this package would.
 type stubs struct {
-	all  []kindredv1.KeyValueServiceClient
-	turn atomic.Uint32
+	all    []kindredv1.KeyValueServiceClient
+	cursor atomic.Uint32
 }
 
 func newStubs(endpoints []string) (*stubs, error) {
@@ -248,7 +248,7 @@ func newStubs(endpoints []string) (*stubs, error) {
 }
 
 func (s *stubs) next() kindredv1.KeyValueServiceClient {
-	return s.all[int(s.turn.Add(1))%len(s.all)]
+	return s.all[int(s.cursor.Add(1))%len(s.all)]
 }
 
 func (s *stubs) get(ctx context.Context, key string) error {

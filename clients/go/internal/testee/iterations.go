@@ -14,8 +14,8 @@ type iteration struct {
 	next  func() (object, error, bool)
 	stop  func()
 	token func() string
-	// given holds all items yielded so far.
-	given []object
+	// yielded holds all items yielded so far.
+	yielded []object
 }
 
 func begin(client *kindred.Client, r *request) (*iteration, error) {
@@ -46,13 +46,13 @@ func newIteration[T any](items iter.Seq2[T, error], render func(T) object, token
 			}
 			return render(item), nil, true
 		},
-		stop:  stop,
-		token: token,
-		given: []object{},
+		stop:    stop,
+		token:   token,
+		yielded: []object{},
 	}
 }
 
-func (i *iteration) carryOut(r *request) (any, error) {
+func (i *iteration) execute(r *request) (any, error) {
 	if r.Op == "leave" {
 		i.stop()
 		return object{}, nil
@@ -68,10 +68,10 @@ func (i *iteration) carryOut(r *request) (any, error) {
 			return nil, err
 		}
 		if isDone = !ok; ok {
-			i.given = append(i.given, item)
+			i.yielded = append(i.yielded, item)
 		}
 	}
-	return object{"items": i.given, "isDone": isDone, "resumeToken": i.token()}, nil
+	return object{"items": i.yielded, "isDone": isDone, "resumeToken": i.token()}, nil
 }
 
 func (r *request) rangeOptions() []kindred.RangeOption {

@@ -22,14 +22,14 @@ func main() {
 
 func run() error {
 	t := newTestee()
-	out := &answers{encoder: json.NewEncoder(os.Stdout)}
+	out := &responseWriter{encoder: json.NewEncoder(os.Stdout)}
 	var running sync.WaitGroup
 	lines := bufio.NewScanner(os.Stdin)
 	lines.Buffer(nil, maxLineBytes)
 	for lines.Scan() {
 		var r request
 		if err := json.Unmarshal(lines.Bytes(), &r); err != nil {
-			out.write(answer{ID: r.ID, Error: unimplemented(err.Error())})
+			out.write(response{ID: r.ID, Error: unimplemented(err.Error())})
 			continue
 		}
 		// Prepare requests in order, because a later request may use what this one creates, or cancel it.
@@ -41,15 +41,15 @@ func run() error {
 	return lines.Err()
 }
 
-type answers struct {
+type responseWriter struct {
 	mu      sync.Mutex
 	encoder *json.Encoder
 }
 
-func (a *answers) write(answer answer) {
+func (a *responseWriter) write(response response) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if err := a.encoder.Encode(answer); err != nil {
+	if err := a.encoder.Encode(response); err != nil {
 		fmt.Fprintln(os.Stderr, "testee:", err)
 	}
 }

@@ -16,12 +16,12 @@ func security() ([]kindred.Option, error) {
 	if ca == "" {
 		return nil, nil
 	}
-	authorities, err := os.ReadFile(ca)
+	caPEM, err := os.ReadFile(ca)
 	if err != nil {
 		return nil, err
 	}
 	trusted := x509.NewCertPool()
-	if !trusted.AppendCertsFromPEM(authorities) {
+	if !trusted.AppendCertsFromPEM(caPEM) {
 		return nil, fmt.Errorf("%s contains no certificates", ca)
 	}
 	own, err := tls.LoadX509KeyPair(os.Getenv("KINDRED_CERT"), os.Getenv("KINDRED_KEY"))

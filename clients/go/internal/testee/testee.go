@@ -50,7 +50,7 @@ var errUnimplemented = errors.New("unimplemented")
 
 // prepare registers a request and the objects it creates, so that later requests can find them. It returns a function
 // that executes the request.
-func (t *testee) prepare(r *request) func() answer {
+func (t *testee) prepare(r *request) func() response {
 	ctx, cancel := context.WithCancel(context.Background())
 	t.mu.Lock()
 	t.running[r.ID] = cancel
@@ -60,7 +60,7 @@ func (t *testee) prepare(r *request) func() answer {
 	}
 
 	work, err := t.workOf(r)
-	return func() answer {
+	return func() response {
 		defer func() {
 			t.mu.Lock()
 			delete(t.running, r.ID)
@@ -73,11 +73,11 @@ func (t *testee) prepare(r *request) func() answer {
 		}
 		switch {
 		case errors.Is(err, errUnimplemented):
-			return answer{ID: r.ID, Error: unimplemented(err.Error())}
+			return response{ID: r.ID, Error: unimplemented(err.Error())}
 		case err != nil:
-			return answer{ID: r.ID, Error: failureOf(err)}
+			return response{ID: r.ID, Error: failureOf(err)}
 		default:
-			return answer{ID: r.ID, OK: ok}
+			return response{ID: r.ID, OK: ok}
 		}
 	}
 }
@@ -115,7 +115,7 @@ func (t *testee) workOf(r *request) (work, error) {
 		if err != nil {
 			return nil, err
 		}
-		return func(context.Context) (any, error) { return iteration.carryOut(r) }, nil
+		return func(context.Context) (any, error) { return iteration.execute(r) }, nil
 	case "endAdding":
 		adder, err := lookUp(t.adders, r.Adder)
 		if err != nil {
@@ -368,14 +368,14 @@ func (f *function) change(current *kindred.Value) (kindred.Change, error) {
 }
 
 func placement(ctx context.Context, client *kindred.Client, keys []arguments) (any, error) {
-	homes, tokens := [][]string{}, []string{}
+	replicas, tokens := [][]string{}, []string{}
 	for _, k := range keys {
 		ids, err := client.Homes(ctx, k.Bucket, string(k.Key))
 		if err != nil {
 			return nil, err
 		}
-		homes = append(homes, ids)
+		replicas = append(replicas, ids)
 		tokens = append(tokens, fmt.Sprintf("%016x", kindred.Token(k.Bucket, string(k.Key))))
 	}
-	return object{"homes": homes, "tokens": tokens}, nil
+	return object{"homes": replicas, "tokens": tokens}, nil
 }

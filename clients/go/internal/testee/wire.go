@@ -126,7 +126,7 @@ func (i *integer) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-type answer struct {
+type response struct {
 	ID    json.Number `json:"id"`
 	OK    any         `json:"ok,omitempty"`
 	Error *failure    `json:"error,omitempty"`

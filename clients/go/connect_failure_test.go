@@ -82,18 +82,18 @@ func TestCertificateErrorsAreExplained(t *testing.T) {
 			}
 			// The certificate error must take precedence over the node that is down, whichever is tried last.
 			addresses := []string{"127.0.0.1:1", n.address}
-			wantNoConnection(t, addresses, WithTLS(&tls.Config{RootCAs: trusted}), n.address+": the certificate of the node "+test.want)
+			wantConnectFailure(t, addresses, WithTLS(&tls.Config{RootCAs: trusted}), n.address+": the certificate of the node "+test.want)
 		})
 	}
 }
 
 func TestTLSOnPlaintextPortIsExplained(t *testing.T) {
 	n := startNode(t, func(*fakeNode) {})
-	wantNoConnection(t, []string{n.address}, WithTLS(&tls.Config{}), n.address+": the port speaks plain text")
-	wantNoConnection(t, []string{"127.0.0.1:1"}, WithTLS(&tls.Config{}), "127.0.0.1:1: connection refused$")
+	wantConnectFailure(t, []string{n.address}, WithTLS(&tls.Config{}), n.address+": the port speaks plain text")
+	wantConnectFailure(t, []string{"127.0.0.1:1"}, WithTLS(&tls.Config{}), "127.0.0.1:1: connection refused$")
 }
 
-func wantNoConnection(t *testing.T, addresses []string, secured Option, want string) {
+func wantConnectFailure(t *testing.T, addresses []string, secured Option, want string) {
 	t.Helper()
 	c, err := NewClient(addresses, WithTimeout(testTimeout), secured)
 	if err != nil {

@@ -19,15 +19,16 @@ import (
 // Limits for one pipeline message. The server accepts 1,000 operations and 4 MiB, but smaller messages keep responses
 // flowing.
 const (
-	groupOperationsMax = 1000
-	groupBytesMax      = 1 << 20
+	messageOperationsMax = 1000
+	messageBytesMax      = 1 << 20
 	// operationBytesMax limits a single operation, which is sent alone if it is large. An operation that exceeded the
 	// server's message limit would end the stream and fail every other operation on it.
 	operationBytesMax = 3 << 20
 )
 
-// A lane is one Pipeline stream to one endpoint. When the stream breaks, its operations are retried on other streams.
-type lane struct {
+// An opStream is one Pipeline stream to one endpoint. When the stream breaks, its operations are retried on other
+// streams.
+type opStream struct {
 	pipeline *Pipeline
 	endpoint *endpoint
 	ctx      context.Context
@@ -44,60 +45,60 @@ type lane struct {
 	lastID uint64
 }
 
-func newLane(p *Pipeline, e *endpoint) *lane {
-	l := &lane{pipeline: p, endpoint: e, wake: make(chan struct{}, 1), sent: make(map[uint64]*pipelined)}
-	l.ctx, l.cancel = context.WithCancel(p.ctx)
-	return l
+func newOpStream(p *Pipeline, e *endpoint) *opStream {
+	s := &opStream{pipeline: p, endpoint: e, wake: make(chan struct{}, 1), sent: make(map[uint64]*pipelined)}
+	s.ctx, s.cancel = context.WithCancel(p.ctx)
+	return s
 }
 
-func (l *lane) hasEnded() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.ended
+func (s *opStream) hasEnded() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ended
 }
 
 // add queues an operation. It returns false if the stream has ended.
-func (l *lane) add(op *pipelined) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.ended {
+func (s *opStream) add(op *pipelined) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ended {
 		return false
 	}
-	l.queue = append(l.queue, op)
+	s.queue = append(s.queue, op)
 	select {
-	case l.wake <- struct{}{}:
+	case s.wake <- struct{}{}:
 	default:
 	}
 	return true
 }
 
 // run opens the stream and sends queued operations until the stream ends.
-func (l *lane) run() {
-	defer l.cancel()
-	l.token = l.pipeline.client.options.currentToken()
-	stream, err := l.endpoint.kv.Pipeline(l.ctx)
+func (s *opStream) run() {
+	defer s.cancel()
+	s.token = s.pipeline.client.options.currentToken()
+	stream, err := s.endpoint.kv.Pipeline(s.ctx)
 	if err != nil {
-		l.end(err)
+		s.end(err)
 		return
 	}
 	received := make(chan struct{})
 	go func() {
 		defer close(received)
-		l.end(l.receive(stream))
+		s.end(s.receive(stream))
 	}()
 	for {
 		select {
-		case <-l.wake:
+		case <-s.wake:
 		case <-received:
 			return
 		}
-		for group := l.take(); len(group) > 0; group = l.take() {
+		for group := s.take(); len(group) > 0; group = s.take() {
 			err := stream.Send(&kindredv1.PipelineRequest{Operations: group})
 			if err == nil {
 				continue
 			}
 			if !errors.Is(err, io.EOF) {
-				l.cancel()
+				s.cancel()
 			}
 			// EOF means that the stream has ended. receive gets the actual error.
 			<-received
@@ -107,35 +108,35 @@ func (l *lane) run() {
 }
 
 // take dequeues the operations for the next message. From this point on, they count as possibly sent.
-func (l *lane) take() []*kindredv1.Operation {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (s *opStream) take() []*kindredv1.Operation {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	// Read the clock under the lock. Otherwise an operation queued in between would get too long a timeout.
 	now := time.Now()
 	count, bytes := 0, 0
-	for count < len(l.queue) && count < groupOperationsMax {
-		bytes += l.queue[count].bytes
-		if count > 0 && bytes > groupBytesMax {
+	for count < len(s.queue) && count < messageOperationsMax {
+		bytes += s.queue[count].bytes
+		if count > 0 && bytes > messageBytesMax {
 			break
 		}
 		count++
 	}
 	group := make([]*kindredv1.Operation, 0, count)
-	for _, op := range l.queue[:count] {
-		l.lastID++
-		l.sent[l.lastID] = op
+	for _, op := range s.queue[:count] {
+		s.lastID++
+		s.sent[s.lastID] = op
 		group = append(group, &kindredv1.Operation{
-			Id: l.lastID,
+			Id: s.lastID,
 			Op: op.request.Op,
 			// The server requires a positive timeout. The next sweep fails any expired operations.
 			Timeout: durationpb.New(max(op.deadline.Sub(now), time.Millisecond)),
 		})
 	}
-	l.queue = l.queue[count:]
+	s.queue = s.queue[count:]
 	return group
 }
 
-func (l *lane) receive(stream grpc.BidiStreamingClient[kindredv1.PipelineRequest, kindredv1.PipelineResponse]) error {
+func (s *opStream) receive(stream grpc.BidiStreamingClient[kindredv1.PipelineRequest, kindredv1.PipelineResponse]) error {
 	for {
 		response, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -145,84 +146,84 @@ func (l *lane) receive(stream grpc.BidiStreamingClient[kindredv1.PipelineRequest
 			return err
 		}
 		for _, result := range response.GetResults() {
-			l.answered(result)
+			s.handleResult(result)
 		}
 	}
 }
 
-func (l *lane) answered(result *kindredv1.OperationResult) {
-	l.mu.Lock()
-	op := l.sent[result.GetId()]
-	delete(l.sent, result.GetId())
-	l.mu.Unlock()
-	failed := cmp.Or(result.GetStatus(), mergesByItself(result.GetGet()))
+func (s *opStream) handleResult(result *kindredv1.OperationResult) {
+	s.mu.Lock()
+	op := s.sent[result.GetId()]
+	delete(s.sent, result.GetId())
+	s.mu.Unlock()
+	failed := cmp.Or(result.GetStatus(), mismatchIfCRDT(result.GetGet()))
 	switch {
 	case op == nil: // The operation already timed out.
 	case failed.GetCode() == int32(codes.OK):
 		op.resolve(result, nil)
-	case failed.GetCode() == int32(codes.Unauthenticated) && l.pipeline.renewed(l):
+	case failed.GetCode() == int32(codes.Unauthenticated) && s.pipeline.renewed(s):
 		// The node did not execute the operation.
-		l.pipeline.failed(op, failure{code: codes.Unavailable, message: "the stream was opened with an outdated access token"})
+		s.pipeline.failed(op, failure{code: codes.Unavailable, message: "the stream was opened with an outdated access token"})
 	default:
-		l.pipeline.failed(op, failureOfItem(failed))
+		s.pipeline.failed(op, failureOfItem(failed))
 	}
 }
 
 // endIfEmpty ends the stream if it has no operations left, and reports whether it did.
-func (l *lane) endIfEmpty() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.queue) > 0 || len(l.sent) > 0 {
+func (s *opStream) endIfEmpty() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.queue) > 0 || len(s.sent) > 0 {
 		return false
 	}
-	l.cancel()
+	s.cancel()
 	return true
 }
 
 // end marks the stream as ended, and retries or fails its remaining operations.
-func (l *lane) end(err error) {
-	l.mu.Lock()
-	l.ended = true
-	queue, sent := l.queue, l.sent
-	l.queue, l.sent = nil, nil
-	l.mu.Unlock()
+func (s *opStream) end(err error) {
+	s.mu.Lock()
+	s.ended = true
+	queue, sent := s.queue, s.sent
+	s.queue, s.sent = nil, nil
+	s.mu.Unlock()
 	f := failureOf(err, true)
-	f.ofStream = true
+	f.streamEnded = true
 	for _, op := range sent {
-		l.pipeline.failed(op, f)
+		s.pipeline.failed(op, f)
 	}
 	f.sent = false
 	for _, op := range queue {
-		l.pipeline.failed(op, f)
+		s.pipeline.failed(op, f)
 	}
 }
 
 // expire fails the operations whose deadline has passed.
-func (l *lane) expire(now time.Time) {
+func (s *opStream) expire(now time.Time) {
 	late := failure{code: codes.DeadlineExceeded, message: "timed out waiting for a response"}
 	var queued, sent []*pipelined
-	l.mu.Lock()
-	kept := l.queue[:0]
-	for _, op := range l.queue {
+	s.mu.Lock()
+	kept := s.queue[:0]
+	for _, op := range s.queue {
 		if now.Before(op.deadline) {
 			kept = append(kept, op)
 		} else {
 			queued = append(queued, op)
 		}
 	}
-	l.queue = kept
-	for id, op := range l.sent {
+	s.queue = kept
+	for id, op := range s.sent {
 		if !now.Before(op.deadline) {
-			delete(l.sent, id)
+			delete(s.sent, id)
 			sent = append(sent, op)
 		}
 	}
-	l.mu.Unlock()
+	s.mu.Unlock()
 	for _, op := range queued {
-		l.pipeline.failed(op, late)
+		s.pipeline.failed(op, late)
 	}
 	late.sent = true
 	for _, op := range sent {
-		l.pipeline.failed(op, late)
+		s.pipeline.failed(op, late)
 	}
 }
