@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: kindred/v1/bucket.proto
 
-// The client API of Kindred: how buckets are set up.
+// The client API of Kindred: bucket settings.
 
 package kindredv1
 
@@ -24,18 +24,19 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// What becomes of versions that raced.
+// How a bucket handles concurrent writes to a key.
 type ConflictPolicy int32
 
 const (
 	// Never sent.
 	ConflictPolicy_CONFLICT_POLICY_UNSPECIFIED ConflictPolicy = 0
-	// All are kept as siblings until a client resolves them.
+	// Keeps all concurrent versions as siblings until a client resolves them.
 	ConflictPolicy_CONFLICT_POLICY_SIBLINGS ConflictPolicy = 1
-	// One is kept: the one written last by Version.written_at, ties decided alike on every node.
-	// Writes that raced are lost but for that one.
+	// Keeps only the version with the latest `Version.written_at`, so the other concurrent writes are lost. All nodes
+	// break ties in the same way.
 	ConflictPolicy_CONFLICT_POLICY_LAST_WRITE_WINS ConflictPolicy = 2
-	// None race: each operation on a key happens at one moment, and writes can have conditions. Needs a majority of the key's replicas.
+	// Prevents conflicts: every operation on a key takes effect at one instant, and writes can have conditions.
+	// Operations require a majority of the key's replicas.
 	ConflictPolicy_CONFLICT_POLICY_LINEARIZABLE ConflictPolicy = 4
 )
 
@@ -82,34 +83,34 @@ func (ConflictPolicy) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_bucket_proto_rawDescGZIP(), []int{0}
 }
 
-// How the keys of one bucket are kept. All values are the effective ones, defaults filled in.
+// The effective settings of a bucket, with defaults filled in.
 type Bucket struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`.
+	// The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// N: how many replicas each key has; at least 1, at most the number of nodes. Default: 3, or the
-	// number of nodes if there are fewer.
+	// The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer.
 	Replication uint32 `protobuf:"varint,2,opt,name=replication,proto3" json:"replication,omitempty"`
-	// The level of reads that name none. Default: QUORUM.
+	// The consistency level of reads that don't specify one. Default: `QUORUM`.
 	DefaultRead ConsistencyLevel `protobuf:"varint,4,opt,name=default_read,json=defaultRead,proto3,enum=kindred.v1.ConsistencyLevel" json:"default_read,omitempty"`
-	// The level of writes that name none. Default: QUORUM.
+	// The consistency level of writes that don't specify one. Default: `QUORUM`.
 	DefaultWrite ConsistencyLevel `protobuf:"varint,5,opt,name=default_write,json=defaultWrite,proto3,enum=kindred.v1.ConsistencyLevel" json:"default_write,omitempty"`
-	// Whether writes that do not say count nodes that stand in for replicas. Default: STRICT.
+	// Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+	// `HANDOFF_STRICT`.
 	DefaultHandoff Handoff `protobuf:"varint,6,opt,name=default_handoff,json=defaultHandoff,proto3,enum=kindred.v1.Handoff" json:"default_handoff,omitempty"`
-	// The durability of writes that name none. Default: SYNC_QUORUM.
+	// The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
 	DefaultDurability Durability `protobuf:"varint,7,opt,name=default_durability,json=defaultDurability,proto3,enum=kindred.v1.Durability" json:"default_durability,omitempty"`
-	// What becomes of versions that raced. Default: SIBLINGS.
+	// How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`.
 	ConflictPolicy ConflictPolicy `protobuf:"varint,8,opt,name=conflict_policy,json=conflictPolicy,proto3,enum=kindred.v1.ConflictPolicy" json:"conflict_policy,omitempty"`
-	// What writes without a context do. Default: OVERWRITE.
+	// How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`.
 	DefaultBlindWrite BlindWrite `protobuf:"varint,11,opt,name=default_blind_write,json=defaultBlindWrite,proto3,enum=kindred.v1.BlindWrite" json:"default_blind_write,omitempty"`
-	// From this many siblings of one key on the node warns. Default: 25.
+	// The number of siblings of one key at which the node starts to warn. Default: 25.
 	WarnSiblings uint32 `protobuf:"varint,12,opt,name=warn_siblings,json=warnSiblings,proto3" json:"warn_siblings,omitempty"`
-	// A client write that would leave more siblings than this is refused with TOO_MANY_SIBLINGS;
-	// repair, and the write that resolves, never are. Default: 100.
+	// The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
+	// limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
 	MaxSiblings uint32 `protobuf:"varint,13,opt,name=max_siblings,json=maxSiblings,proto3" json:"max_siblings,omitempty"`
-	// How long values live whose write does not say. Unset (default): for ever.
+	// The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
 	DefaultTtl *durationpb.Duration `protobuf:"bytes,14,opt,name=default_ttl,json=defaultTtl,proto3" json:"default_ttl,omitempty"`
-	// The longest Value.data, in bytes; at most 1,048,576 (1 MiB), which is the default.
+	// The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting.
 	MaxValueBytes uint64 `protobuf:"varint,17,opt,name=max_value_bytes,json=maxValueBytes,proto3" json:"max_value_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -229,10 +230,10 @@ func (x *Bucket) GetMaxValueBytes() uint64 {
 	return 0
 }
 
-// Asks for one bucket.
+// A request for one bucket.
 type GetBucketRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which bucket. Empty: "default".
+	// The name of the bucket. Default: the bucket `default`.
 	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -275,10 +276,10 @@ func (x *GetBucketRequest) GetName() string {
 	return ""
 }
 
-// One bucket.
+// The requested bucket.
 type GetBucketResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The bucket.
+	// The bucket and its settings.
 	Bucket        *Bucket `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -321,12 +322,12 @@ func (x *GetBucketResponse) GetBucket() *Bucket {
 	return nil
 }
 
-// Asks for one page of the list of buckets.
+// A request for one page of buckets.
 type ListBucketsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most this many buckets: up to 1,000. 0 (default): 1,000.
+	// The maximum number of buckets to return, up to 1,000. Default: 0, which means 1,000.
 	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// Where to go on: ListBucketsResponse.next_page_token of the page before. Empty: from the start.
+	// The `ListBucketsResponse.next_page_token` of the previous page. Leave it empty for the first page.
 	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -376,12 +377,12 @@ func (x *ListBucketsRequest) GetPageToken() string {
 	return ""
 }
 
-// One page of the list of buckets.
+// One page of buckets.
 type ListBucketsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The buckets, sorted by name.
 	Buckets []*Bucket `protobuf:"bytes,1,rep,name=buckets,proto3" json:"buckets,omitempty"`
-	// Where the next page starts. Empty: there is none.
+	// The token for the next page. It is empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

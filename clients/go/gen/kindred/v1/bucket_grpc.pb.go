@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: kindred/v1/bucket.proto
 
-// The client API of Kindred: how buckets are set up.
+// The client API of Kindred: bucket settings.
 
 package kindredv1
 
@@ -29,11 +29,11 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Shows the buckets of the cluster. They come from its configuration, so this service only reads.
+// Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
 type BucketServiceClient interface {
-	// Shows one bucket. A name that the configuration lacks: NOT_FOUND + BUCKET_UNKNOWN.
+	// Returns one bucket. If the bucket doesn't exist, the call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`).
 	GetBucket(ctx context.Context, in *GetBucketRequest, opts ...grpc.CallOption) (*GetBucketResponse, error)
-	// Shows all buckets, sorted by name, page by page.
+	// Returns one page of the buckets, sorted by name.
 	ListBuckets(ctx context.Context, in *ListBucketsRequest, opts ...grpc.CallOption) (*ListBucketsResponse, error)
 }
 
@@ -69,11 +69,11 @@ func (c *bucketServiceClient) ListBuckets(ctx context.Context, in *ListBucketsRe
 // All implementations must embed UnimplementedBucketServiceServer
 // for forward compatibility.
 //
-// Shows the buckets of the cluster. They come from its configuration, so this service only reads.
+// Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
 type BucketServiceServer interface {
-	// Shows one bucket. A name that the configuration lacks: NOT_FOUND + BUCKET_UNKNOWN.
+	// Returns one bucket. If the bucket doesn't exist, the call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`).
 	GetBucket(context.Context, *GetBucketRequest) (*GetBucketResponse, error)
-	// Shows all buckets, sorted by name, page by page.
+	// Returns one page of the buckets, sorted by name.
 	ListBuckets(context.Context, *ListBucketsRequest) (*ListBucketsResponse, error)
 	mustEmbedUnimplementedBucketServiceServer()
 }

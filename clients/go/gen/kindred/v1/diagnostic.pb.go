@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: kindred/v1/diagnostic.proto
 
-// The client API of Kindred: looking inside, for people who run it or build on it.
+// The client API of Kindred: diagnostics for operators and developers.
 
 package kindredv1
 
@@ -24,12 +24,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Asks what the replicas of one key hold.
+// A request to inspect the replicas of one key.
 type InspectKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which key. Required.
+	// The key to inspect. Required.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// Fill Value.data of the versions. Default: false.
+	// Whether to include `Value.data` in the versions. Default: false.
 	IncludeData   bool `protobuf:"varint,2,opt,name=include_data,json=includeData,proto3" json:"include_data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -79,14 +79,14 @@ func (x *InspectKeyRequest) GetIncludeData() bool {
 	return false
 }
 
-// What the replicas of one key hold.
+// What the replicas of one key store.
 type InspectKeyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One view for each replica, in preference order; also for those that did not answer.
+	// One view for each replica, in preference order, including replicas that didn't respond.
 	Replicas []*ReplicaView `protobuf:"bytes,1,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	// All views merged: what a read at ALL would find, deletions and expired versions included.
+	// The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
 	Merged []*Version `protobuf:"bytes,2,rep,name=merged,proto3" json:"merged,omitempty"`
-	// What this means, in a sentence or two for people.
+	// A human-readable summary of one or two sentences.
 	Explanation   string `protobuf:"bytes,3,opt,name=explanation,proto3" json:"explanation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -143,24 +143,25 @@ func (x *InspectKeyResponse) GetExplanation() string {
 	return ""
 }
 
-// What one replica holds for one key.
+// What one replica stores for one key.
 type ReplicaView struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of the node.
+	// The ID of the node.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Whether it is one of the N replicas of the key.
+	// Whether the node is one of the key's N replicas.
 	Home bool `protobuf:"varint,2,opt,name=home,proto3" json:"home,omitempty"`
-	// Whether it answers the answering node.
+	// The state of the node as the responding node sees it.
 	State NodeState `protobuf:"varint,3,opt,name=state,proto3,enum=kindred.v1.NodeState" json:"state,omitempty"`
-	// The versions it holds, deletions and expired ones included, sorted by dot.
+	// The stored versions, including deletions and expired values, sorted by dot.
 	Versions []*Version `protobuf:"bytes,4,rep,name=versions,proto3" json:"versions,omitempty"`
-	// The clock of its whole record in readable form, for people only. Empty: it holds no record.
+	// The vector clock of the whole record, formatted for display only. It is empty if the node has no record.
 	ContextText string `protobuf:"bytes,5,opt,name=context_text,json=contextText,proto3" json:"context_text,omitempty"`
-	// The size of its record, in bytes. 0: it holds none.
+	// The size of the record in bytes, or 0 if the node has no record.
 	StoredBytes uint64 `protobuf:"varint,6,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
-	// Why it gave no answer. Unset: it answered.
+	// Why the node didn't respond. It is unset if the node responded.
 	Error *ItemStatus `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
-	// Its stored record failed its checksum: it will not be served, and is repaired from the others.
+	// Whether the stored record is corrupt. A record that fails its checksum is never served, and is repaired from the
+	// other replicas.
 	Damaged       bool `protobuf:"varint,9,opt,name=damaged,proto3" json:"damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -252,7 +253,7 @@ func (x *ReplicaView) GetDamaged() bool {
 	return false
 }
 
-// Asks how the answering node is doing.
+// A request for the status of the responding node.
 type GetNodeStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -289,14 +290,14 @@ func (*GetNodeStatusRequest) Descriptor() ([]byte, []int) {
 	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{3}
 }
 
-// How the answering node is doing.
+// The status of the responding node.
 type GetNodeStatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node itself.
+	// The responding node.
 	Node *Node `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Its most telling figures, by name; names end in their unit. More are at /metrics.
+	// The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
 	Gauges map[string]uint64 `protobuf:"bytes,2,rep,name=gauges,proto3" json:"gauges,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// What somebody should look at, one sentence each. Empty: nothing.
+	// The problems that need an operator's attention, one sentence each. The list is empty if there are none.
 	Alarms        []string `protobuf:"bytes,3,rep,name=alarms,proto3" json:"alarms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -353,10 +354,10 @@ func (x *GetNodeStatusResponse) GetAlarms() []string {
 	return nil
 }
 
-// Asks what the answering node is busy with.
+// A request for the busiest keys and callers.
 type GetHotSpotsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many of each kind: up to 100. 0: 10.
+	// The maximum number of entries in each list, up to 100. Default: 0, which means 10.
 	Limit         uint32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -399,18 +400,18 @@ func (x *GetHotSpotsRequest) GetLimit() uint32 {
 	return 0
 }
 
-// What the answering node is busy with, by a sample of the operations that clients have asked it for.
+// The busiest keys and callers, estimated from a sample of the client operations that the node received.
 type GetHotSpotsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How long it was looked at. Unset: ten seconds have not passed since the node began.
+	// The length of the sampling period. It is unset during the first ten seconds after the node starts.
 	Period *durationpb.Duration `protobuf:"bytes,1,opt,name=period,proto3" json:"period,omitempty"`
-	// All operations on keys, each second, about.
+	// The estimated rate of all operations on keys.
 	OperationsPerSecond float64 `protobuf:"fixed64,2,opt,name=operations_per_second,json=operationsPerSecond,proto3" json:"operations_per_second,omitempty"`
-	// The keys that were read most, the most wanted one first.
+	// The most frequently read keys, busiest first.
 	Read []*HotKey `protobuf:"bytes,3,rep,name=read,proto3" json:"read,omitempty"`
-	// The keys that were written most, likewise.
+	// The most frequently written keys, busiest first.
 	Written []*HotKey `protobuf:"bytes,4,rep,name=written,proto3" json:"written,omitempty"`
-	// Who has asked for most.
+	// The callers that sent the most operations.
 	Callers       []*HotCaller `protobuf:"bytes,5,rep,name=callers,proto3" json:"callers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -481,12 +482,12 @@ func (x *GetHotSpotsResponse) GetCallers() []*HotCaller {
 	return nil
 }
 
-// A key that many want.
+// A frequently used key.
 type HotKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The key.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// Operations each second, about.
+	// The estimated rate of operations on the key.
 	OperationsPerSecond float64 `protobuf:"fixed64,2,opt,name=operations_per_second,json=operationsPerSecond,proto3" json:"operations_per_second,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
@@ -536,12 +537,12 @@ func (x *HotKey) GetOperationsPerSecond() float64 {
 	return 0
 }
 
-// A caller that asks for much.
+// A caller that sends many operations.
 type HotCaller struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The identity; where nobody has set up who may do what, the address of the client's machine.
+	// The caller's identity, or the address of the client's machine if access control is not set up.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Operations each second, about.
+	// The estimated rate of the caller's operations.
 	OperationsPerSecond float64 `protobuf:"fixed64,2,opt,name=operations_per_second,json=operationsPerSecond,proto3" json:"operations_per_second,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
@@ -591,12 +592,12 @@ func (x *HotCaller) GetOperationsPerSecond() float64 {
 	return 0
 }
 
-// Asks how far the replicas differ.
+// A request to measure how much the replicas differ.
 type MeasureDivergenceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only keys of this bucket. Empty: of all.
+	// The bucket to sample. Default: all buckets.
 	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
-	// How many keys to draw: up to 10,000. 0: 1,000.
+	// The number of keys to sample, up to 10,000. Default: 0, which means 1,000.
 	SampleKeys    uint32 `protobuf:"varint,2,opt,name=sample_keys,json=sampleKeys,proto3" json:"sample_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -646,19 +647,19 @@ func (x *MeasureDivergenceRequest) GetSampleKeys() uint32 {
 	return 0
 }
 
-// How far the replicas differ.
+// How much the replicas differ.
 type MeasureDivergenceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many keys were compared on all their replicas; less than asked for where the node holds less.
+	// The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys.
 	Sampled uint32 `protobuf:"varint,1,opt,name=sampled,proto3" json:"sampled,omitempty"`
-	// Of those, on how many the replicas held different things.
+	// The number of compared keys whose replicas differed.
 	Divergent uint32 `protobuf:"varint,2,opt,name=divergent,proto3" json:"divergent,omitempty"`
-	// How many keys could not be compared, because a replica gave no answer.
+	// The number of keys that couldn't be compared because a replica didn't respond.
 	Unknown uint32 `protobuf:"varint,3,opt,name=unknown,proto3" json:"unknown,omitempty"`
-	// The age of the oldest write that a replica lacked. Unset: none.
+	// The age of the oldest write that a replica was missing. It is unset if no write was missing.
 	OldestDivergence *durationpb.Duration `protobuf:"bytes,4,opt,name=oldest_divergence,json=oldestDivergence,proto3" json:"oldest_divergence,omitempty"`
-	// The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-	// was no time left to ask.
+	// The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+	// the call ran out of time before it could query those keys.
 	UnansweredBy  []string `protobuf:"bytes,5,rep,name=unanswered_by,json=unansweredBy,proto3" json:"unanswered_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: kindred/v1/diagnostic.proto
 
-// The client API of Kindred: looking inside, for people who run it or build on it.
+// The client API of Kindred: diagnostics for operators and developers.
 
 package kindredv1
 
@@ -31,15 +31,15 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing.
+// Reports the contents of replicas and the health of a node. These methods never change or repair data.
 type DiagnosticServiceClient interface {
-	// Asks every replica of a key what it holds, and shows their answers side by side.
+	// Queries every replica of a key and returns what each one stores.
 	InspectKey(ctx context.Context, in *InspectKeyRequest, opts ...grpc.CallOption) (*InspectKeyResponse, error)
-	// Shows how the answering node is doing.
+	// Returns the status of the responding node.
 	GetNodeStatus(ctx context.Context, in *GetNodeStatusRequest, opts ...grpc.CallOption) (*GetNodeStatusResponse, error)
-	// Names the keys and callers that the answering node has been busy with for the last ten seconds or so.
+	// Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
 	GetHotSpots(ctx context.Context, in *GetHotSpotsRequest, opts ...grpc.CallOption) (*GetHotSpotsResponse, error)
-	// Draws keys at random among those that the answering node holds, and tells on how many the replicas differ now.
+	// Takes a random sample of the responding node's keys and counts those whose replicas currently differ.
 	MeasureDivergence(ctx context.Context, in *MeasureDivergenceRequest, opts ...grpc.CallOption) (*MeasureDivergenceResponse, error)
 }
 
@@ -95,15 +95,15 @@ func (c *diagnosticServiceClient) MeasureDivergence(ctx context.Context, in *Mea
 // All implementations must embed UnimplementedDiagnosticServiceServer
 // for forward compatibility.
 //
-// Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing.
+// Reports the contents of replicas and the health of a node. These methods never change or repair data.
 type DiagnosticServiceServer interface {
-	// Asks every replica of a key what it holds, and shows their answers side by side.
+	// Queries every replica of a key and returns what each one stores.
 	InspectKey(context.Context, *InspectKeyRequest) (*InspectKeyResponse, error)
-	// Shows how the answering node is doing.
+	// Returns the status of the responding node.
 	GetNodeStatus(context.Context, *GetNodeStatusRequest) (*GetNodeStatusResponse, error)
-	// Names the keys and callers that the answering node has been busy with for the last ten seconds or so.
+	// Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
 	GetHotSpots(context.Context, *GetHotSpotsRequest) (*GetHotSpotsResponse, error)
-	// Draws keys at random among those that the answering node holds, and tells on how many the replicas differ now.
+	// Takes a random sample of the responding node's keys and counts those whose replicas currently differ.
 	MeasureDivergence(context.Context, *MeasureDivergenceRequest) (*MeasureDivergenceResponse, error)
 	mustEmbedUnimplementedDiagnosticServiceServer()
 }

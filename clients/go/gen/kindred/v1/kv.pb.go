@@ -25,17 +25,17 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// What was found.
+// The result of a read.
 type GetResponse_State int32
 
 const (
 	// Never sent.
 	GetResponse_STATE_UNSPECIFIED GetResponse_State = 0
-	// Exactly one version is answered: the only one, or the one that PICK_LATEST chose.
+	// The response has exactly one version: the only one, or the one that `CONFLICT_MODE_PICK_LATEST` chose.
 	GetResponse_STATE_FOUND GetResponse_State = 1
-	// Several versions raced. Merge them, and Put the result with `context`.
+	// The key has siblings. Merge them, and write the result with `context`.
 	GetResponse_STATE_CONFLICT GetResponse_State = 2
-	// Never written, deleted or expired.
+	// The key was never written, was deleted or has expired.
 	GetResponse_STATE_ABSENT GetResponse_State = 3
 )
 
@@ -82,17 +82,16 @@ func (GetResponse_State) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{1, 0}
 }
 
-// What is known.
+// What the replicas know about a write.
 type GetWriteOutcomeResponse_Outcome int32
 
 const (
 	// Never sent.
 	GetWriteOutcomeResponse_OUTCOME_UNSPECIFIED GetWriteOutcomeResponse_Outcome = 0
-	// The write has happened.
+	// The write was applied.
 	GetWriteOutcomeResponse_OUTCOME_APPLIED GetWriteOutcomeResponse_Outcome = 1
-	// None of the replicas asked holds the write. It was not applied, or it is on its way, or it was
-	// superseded since by another write. After an answer at ALL and with no write since, it was not
-	// applied.
+	// None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
+	// later write. If you queried at `ALL` and the key has not been written since, the write was not applied.
 	GetWriteOutcomeResponse_OUTCOME_NOT_SEEN GetWriteOutcomeResponse_Outcome = 2
 )
 
@@ -137,20 +136,21 @@ func (GetWriteOutcomeResponse_Outcome) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{24, 0}
 }
 
-// What to answer of each key.
+// What a scan returns for each key.
 type ScanRequest_Content int32
 
 const (
-	// KEYS.
+	// The same as `CONTENT_KEYS`.
 	ScanRequest_CONTENT_UNSPECIFIED ScanRequest_Content = 0
-	// The key alone.
+	// Returns only the key.
 	ScanRequest_CONTENT_KEYS ScanRequest_Content = 1
-	// What Get answers.
+	// Returns the key and its state, as `Get` does.
 	ScanRequest_CONTENT_VERSIONS ScanRequest_Content = 2
-	// Nothing: there are no rows, only ScanResponse.progress.
+	// Returns no rows, only the totals in `ScanResponse.progress`.
 	ScanRequest_CONTENT_COUNT ScanRequest_Content = 3
-	// Each group that has a key with a value, once, with an empty Key.group_key. They come in no useful order. Costs a look for each group, and no
-	// walk over its keys. `range` names only the bucket.
+	// Returns one row, with an empty `Key.group_key`, for each key group that contains a value. The groups are in no
+	// particular order. The scan seeks to each group instead of reading all of its keys. `range` must specify only the
+	// bucket.
 	ScanRequest_CONTENT_GROUPS ScanRequest_Content = 4
 )
 
@@ -199,12 +199,12 @@ func (ScanRequest_Content) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{25, 0}
 }
 
-// Asks for one key.
+// A request to read one key.
 type GetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which key. Required.
+	// The key to read. Required.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// How to read. Default: as the bucket says.
+	// The read options. Default: the bucket's settings.
 	Options       *ReadOptions `protobuf:"bytes,2,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -257,18 +257,20 @@ func (x *GetRequest) GetOptions() *ReadOptions {
 // The state of one key.
 type GetResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether there is one version, several, or none.
+	// Whether the key has one version, several versions or none.
 	State GetResponse_State `protobuf:"varint,1,opt,name=state,proto3,enum=kindred.v1.GetResponse_State" json:"state,omitempty"`
-	// The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-	// a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+	// The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+	// the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+	// appears as `deleted`.
 	Versions []*Version `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"`
-	// Covers all that is stored, deletions included. Opaque, at most 4 KiB, always set, valid only for
-	// this key of this cluster. Give it to the next write, or as ReadOptions.min_context.
+	// An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
+	// `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
+	// this cluster.
 	Context []byte `protobuf:"bytes,3,opt,name=context,proto3" json:"context,omitempty"`
-	// How the answer came about.
+	// Details of how the read was served.
 	Report *ReadReport `protobuf:"bytes,4,opt,name=report,proto3" json:"report,omitempty"`
-	// In linearizable buckets: names this state of the key. It grows with every write, also over deletions. 0: the key was never written.
-	// Elsewhere: unset.
+	// The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
+	// deleted in between. It is 0 if the key was never written.
 	Revision      *uint64 `protobuf:"varint,5,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -339,23 +341,24 @@ func (x *GetResponse) GetRevision() uint64 {
 	return 0
 }
 
-// Asks to store one value.
+// A request to store one value.
 type PutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which key. Required.
+	// The key to write. Required.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// What to store. Required; an empty Value stores zero bytes.
+	// The value to store. Required. An empty `Value` stores zero bytes.
 	Value *Value `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// What the new version supersedes. Unset: `blind` with the bucket's default.
+	// Which versions the write replaces. Default: a blind write in the bucket's default mode.
 	//
 	// Types that are valid to be assigned to Causality:
 	//
 	//	*PutRequest_Context
 	//	*PutRequest_Blind
 	Causality isPutRequest_Causality `protobuf_oneof:"causality"`
-	// What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+	// A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+	// combined with a context or `BLIND_WRITE_REJECT`.
 	Condition *Condition `protobuf:"bytes,5,opt,name=condition,proto3,oneof" json:"condition,omitempty"`
-	// When the new version expires. Unset: after Bucket.default_ttl, or never if the bucket has none.
+	// When the new version expires. Default: after `Bucket.default_ttl`, or never if the bucket has no default TTL.
 	//
 	// Types that are valid to be assigned to Expiry:
 	//
@@ -363,9 +366,10 @@ type PutRequest struct {
 	//	*PutRequest_ExpireTime
 	//	*PutRequest_KeepExpiry
 	Expiry isPutRequest_Expiry `protobuf_oneof:"expiry"`
-	// How to write. Default: as the bucket says.
+	// The write options. Default: the bucket's settings.
 	Options *WriteOptions `protobuf:"bytes,9,opt,name=options,proto3" json:"options,omitempty"`
-	// With a condition that is false: answer the value that is there, too. Default: false, only its revision and context.
+	// Whether to return the current value when the condition is false. Default: false, which returns only the current
+	// revision and context.
 	ReturnCurrent *bool `protobuf:"varint,10,opt,name=return_current,json=returnCurrent,proto3,oneof" json:"return_current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -500,13 +504,14 @@ type isPutRequest_Causality interface {
 }
 
 type PutRequest_Context struct {
-	// A context of this key from an earlier answer: supersede exactly what it covers. At most 4 KiB;
-	// damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+	// A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
+	// covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+	// `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
 	Context []byte `protobuf:"bytes,3,opt,name=context,proto3,oneof"`
 }
 
 type PutRequest_Blind struct {
-	// No context: what to do with what is stored.
+	// How a write without a context treats the stored versions.
 	Blind BlindWrite `protobuf:"varint,4,opt,name=blind,proto3,enum=kindred.v1.BlindWrite,oneof"`
 }
 
@@ -519,19 +524,21 @@ type isPutRequest_Expiry interface {
 }
 
 type PutRequest_Ttl struct {
-	// This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+	// The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+	// than zero and at most 100 years.
 	Ttl *durationpb.Duration `protobuf:"bytes,6,opt,name=ttl,proto3,oneof"`
 }
 
 type PutRequest_ExpireTime struct {
-	// At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-	// once.
+	// The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+	// immediately reads as absent.
 	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expire_time,json=expireTime,proto3,oneof"`
 }
 
 type PutRequest_KeepExpiry struct {
-	// When the stored value expires that this write supersedes; of several, the latest; never, if one
-	// of them never does or nothing is superseded. Must be true when set.
+	// Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
+	// time applies. The new version never expires if one of those values never expires, or if the write replaces
+	// nothing. Must be true if set.
 	KeepExpiry bool `protobuf:"varint,8,opt,name=keep_expiry,json=keepExpiry,proto3,oneof"`
 }
 
@@ -541,10 +548,11 @@ func (*PutRequest_ExpireTime) isPutRequest_Expiry() {}
 
 func (*PutRequest_KeepExpiry) isPutRequest_Expiry() {}
 
-// What must be true for a write to happen: the key is looked at and written in one moment. Only in linearizable buckets.
+// A test that must be true for a write to be applied. Kindred checks the condition and writes the key atomically.
+// Conditions are available only in linearizable buckets.
 type Condition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which test. Required.
+	// The test to perform. Required.
 	//
 	// Types that are valid to be assigned to Test:
 	//
@@ -635,23 +643,25 @@ type isCondition_Test interface {
 }
 
 type Condition_Absent struct {
-	// The key was never written, or was deleted, or has expired. Must be true.
+	// Requires that the key was never written, was deleted or has expired. Must be true if set.
 	Absent bool `protobuf:"varint,1,opt,name=absent,proto3,oneof"`
 }
 
 type Condition_Present struct {
-	// The key has a value. Must be true.
+	// Requires that the key has a value. Must be true if set.
 	Present bool `protobuf:"varint,2,opt,name=present,proto3,oneof"`
 }
 
 type Condition_Revision struct {
-	// The key was not written since the answer that had this revision. 0: it was never written. A revision from an answer about an absent
-	// key may be refused although nobody wrote, once old deletions have been forgotten: use `absent` there.
+	// Requires that the key has not been written since the response that returned this revision. Use 0 to require that
+	// the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
+	// garbage-collected, the revision of an absent key may not match even though the key was not written.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3,oneof"`
 }
 
 type Condition_Data struct {
-	// The key has a value with exactly this Value.data. It may have been another one in between. At most Bucket.max_value_bytes.
+	// Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
+	// and then changed back. The limit is `Bucket.max_value_bytes`.
 	Data []byte `protobuf:"bytes,4,opt,name=data,proto3,oneof"`
 }
 
@@ -663,27 +673,32 @@ func (*Condition_Revision) isCondition_Test() {}
 
 func (*Condition_Data) isCondition_Test() {}
 
-// The value is stored.
+// The result of a put.
 type PutResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In linearizable buckets: whether the value is stored. False: `condition` is false, and nothing was written. Unset elsewhere.
+	// Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
+	// was written.
 	Applied *bool `protobuf:"varint,1,opt,name=applied,proto3,oneof" json:"applied,omitempty"`
-	// Covers this write and what it superseded. Give it to the next Put of this key, or as
-	// ReadOptions.min_context to read this write back at any level. At most 4 KiB. Not applied: covers what is there.
+	// A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
+	// this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
+	// applied, the context covers the current state.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
-	// The name of the version that this write made.
+	// The dot of the version that this write created.
 	Dot *Dot `protobuf:"bytes,3,opt,name=dot,proto3" json:"dot,omitempty"`
-	// What the key holds, if the write was not applied and PutRequest.return_current is set.
+	// The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
 	Current *GetResponse `protobuf:"bytes,4,opt,name=current,proto3,oneof" json:"current,omitempty"`
-	// How far the write had come.
+	// How far the write had been replicated when the server responded.
 	Report *WriteReport `protobuf:"bytes,5,opt,name=report,proto3" json:"report,omitempty"`
-	// How many versions a reader of the coordinating replica would have been shown right after this write, deletions
-	// included. 1: this one alone. More: writes raced (or ADD_SIBLING was asked for), so read with `context` as
-	// ReadOptions.min_context, and resolve; other replicas may know of more. 0: not known, because the write was repeated
-	// and has been superseded meanwhile, or because only hints of it are kept so far.
+	// The number of versions, including deletions, that a read of the coordinating replica would have returned right
+	// after this write. Other replicas may have more.
+	//
+	// A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
+	// that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
+	// resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
+	// since been replaced, or because the write is stored only as hints so far.
 	VersionsHeld uint32 `protobuf:"varint,6,opt,name=versions_held,json=versionsHeld,proto3" json:"versions_held,omitempty"`
-	// In linearizable buckets: the revision that this write has given the key, or that the key has, if nothing was written. A lock's fencing
-	// token.
+	// The revision that this write gave the key, or the current revision if nothing was written. It is set only in
+	// linearizable buckets. A lock uses it as its fencing token.
 	Revision      *uint64 `protobuf:"varint,7,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -768,26 +783,27 @@ func (x *PutResponse) GetRevision() uint64 {
 	return 0
 }
 
-// Asks to delete one key.
+// A request to delete one key.
 type DeleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which key. Required.
+	// The key to delete. Required.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// What the delete supersedes. Unset: `blind` with the bucket's default.
+	// Which versions to delete. Default: a blind write in the bucket's default mode.
 	//
 	// Types that are valid to be assigned to Causality:
 	//
 	//	*DeleteRequest_Context
 	//	*DeleteRequest_Blind
 	Causality isDeleteRequest_Causality `protobuf_oneof:"causality"`
-	// As PutRequest.condition.
+	// A condition that must be true for the key to be deleted. See `PutRequest.condition`.
 	Condition *Condition `protobuf:"bytes,4,opt,name=condition,proto3,oneof" json:"condition,omitempty"`
-	// How to write. Default: as the bucket says.
+	// The write options. Default: the bucket's settings.
 	Options *WriteOptions `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
-	// As PutRequest.return_current.
+	// Whether to return the current value when the condition is false. See `PutRequest.return_current`.
 	ReturnCurrent *bool `protobuf:"varint,6,opt,name=return_current,json=returnCurrent,proto3,oneof" json:"return_current,omitempty"`
-	// Where the last write wins: date the deletion right after what `context` covers, so that whatever was written later stays, also by a node
-	// whose clock is behind. Needs a context. Elsewhere contexts do so anyway. Default: false.
+	// In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
+	// later write then survives, even one from a node whose clock is behind. This option requires a context. In other
+	// buckets, a deletion with a context always preserves later writes. Default: false.
 	KeepsLater    *bool `protobuf:"varint,7,opt,name=keeps_later,json=keepsLater,proto3,oneof" json:"keeps_later,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -888,15 +904,16 @@ type isDeleteRequest_Causality interface {
 }
 
 type DeleteRequest_Context struct {
-	// A context of this key from an earlier answer: delete exactly what it covers. At most 4 KiB;
-	// damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+	// A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
+	// covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+	// `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3,oneof"`
 }
 
 type DeleteRequest_Blind struct {
-	// No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-	// holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-	// there is a value.
+	// How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+	// coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+	// `BLIND_WRITE_REJECT` fails if the key has a value.
 	Blind BlindWrite `protobuf:"varint,3,opt,name=blind,proto3,enum=kindred.v1.BlindWrite,oneof"`
 }
 
@@ -904,24 +921,25 @@ func (*DeleteRequest_Context) isDeleteRequest_Causality() {}
 
 func (*DeleteRequest_Blind) isDeleteRequest_Causality() {}
 
-// The key is deleted.
+// The result of a deletion.
 type DeleteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As PutResponse.applied.
+	// Whether the deletion was applied. See `PutResponse.applied`.
 	Applied *bool `protobuf:"varint,1,opt,name=applied,proto3,oneof" json:"applied,omitempty"`
-	// Covers this delete and what it superseded: give it to the Put that creates the key again. At
-	// most 4 KiB. Not applied: covers what is there.
+	// A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
+	// creates the key again. If the deletion was not applied, the context covers the current state.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
-	// As PutResponse.current.
+	// The current state of the key. See `PutResponse.current`.
 	Current *GetResponse `protobuf:"bytes,3,opt,name=current,proto3,oneof" json:"current,omitempty"`
-	// How far the write had come.
+	// How far the deletion had been replicated when the server responded.
 	Report *WriteReport `protobuf:"bytes,4,opt,name=report,proto3" json:"report,omitempty"`
-	// The name of the deletion that this write made.
+	// The dot of the deletion.
 	Dot *Dot `protobuf:"bytes,5,opt,name=dot,proto3" json:"dot,omitempty"`
-	// How many versions a reader of the coordinating replica would have been shown right after this write, this deletion
-	// included: as PutResponse.versions_held. More than 1: a value raced the delete and survives it.
+	// The number of versions, including this deletion, that a read of the coordinating replica would have returned right
+	// after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+	// `PutResponse.versions_held`.
 	VersionsHeld uint32 `protobuf:"varint,6,opt,name=versions_held,json=versionsHeld,proto3" json:"versions_held,omitempty"`
-	// As PutResponse.revision.
+	// The revision of the key. See `PutResponse.revision`.
 	Revision      *uint64 `protobuf:"varint,7,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1006,13 +1024,13 @@ func (x *DeleteResponse) GetRevision() uint64 {
 	return 0
 }
 
-// Asks to change when one key expires.
+// A request to change the expiration time of one key.
 type TouchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which key. Required.
+	// The key to touch. Required.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// When the key expires. Required. In linearizable buckets a touch never shortens a life, so that one that comes late does no harm: put the
-	// value again for that.
+	// When the key expires. Required. In linearizable buckets, a touch never shortens the key's lifetime, so a delayed
+	// touch is harmless. To shorten the lifetime there, put the value again.
 	//
 	// Types that are valid to be assigned to Expiry:
 	//
@@ -1020,11 +1038,11 @@ type TouchRequest struct {
 	//	*TouchRequest_ExpireTime
 	//	*TouchRequest_Never
 	Expiry isTouchRequest_Expiry `protobuf_oneof:"expiry"`
-	// A context of this key from an earlier answer: touch only what it covers. At most 4 KiB. Default:
-	// empty, what is stored. A key that holds several versions, or one that the context does not cover,
-	// cannot be touched: FAILED_PRECONDITION + CONFLICT.
+	// A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
+	// If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
+	// (`CONFLICT`). Default: empty, which touches the stored version.
 	Context []byte `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`
-	// How to write. Default: as the bucket says.
+	// The write options. Default: the bucket's settings.
 	Options       *WriteOptions `protobuf:"bytes,6,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1120,18 +1138,19 @@ type isTouchRequest_Expiry interface {
 }
 
 type TouchRequest_Ttl struct {
-	// This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+	// The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+	// zero and at most 100 years.
 	Ttl *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3,oneof"`
 }
 
 type TouchRequest_ExpireTime struct {
-	// At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-	// once.
+	// The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+	// immediately reads as absent.
 	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expire_time,json=expireTime,proto3,oneof"`
 }
 
 type TouchRequest_Never struct {
-	// Not at all. Must be true when set.
+	// Removes the expiration time. Must be true if set.
 	Never bool `protobuf:"varint,4,opt,name=never,proto3,oneof"`
 }
 
@@ -1141,14 +1160,15 @@ func (*TouchRequest_ExpireTime) isTouchRequest_Expiry() {}
 
 func (*TouchRequest_Never) isTouchRequest_Expiry() {}
 
-// The expiry is changed, or the key was absent.
+// The result of a touch.
 type TouchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// False when the key was absent, deleted or expired: nothing was written.
+	// Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+	// written.
 	Applied bool `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
-	// Covers what is stored now. At most 4 KiB.
+	// A context that covers the current state of the key, at most 4 KiB.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
-	// How far the write had come. Unset when not applied.
+	// How far the write had been replicated when the server responded. It is unset if the touch was not applied.
 	Report        *WriteReport `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1205,22 +1225,25 @@ func (x *TouchResponse) GetReport() *WriteReport {
 	return nil
 }
 
-// Asks to change one value.
+// A request to update one CRDT.
 type UpdateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which key. Required.
+	// The key to update. Required.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+	// The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+	// together.
 	Changes []*Change `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
-	// A context of this key from an earlier answer, at most 4 KiB. Removals, and disabling a flag, affect only what it covers. A counter that
-	// has changed since is not removed. Default: empty, everything that a quorum of replicas holds.
+	// A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
+	// the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
+	// which covers everything that a quorum of replicas holds.
 	Context []byte `protobuf:"bytes,3,opt,name=context,proto3" json:"context,omitempty"`
-	// How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-	// changes it later.
+	// The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+	// change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
 	Ttl *durationpb.Duration `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-	// that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-	// key with its value, and more in memory for ten minutes.
+	// The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+	// every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+	// and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+	// key's last 32 updates with the value, and keeps more in memory for ten minutes.
 	Options       *WriteOptions `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1291,12 +1314,14 @@ func (x *UpdateRequest) GetOptions() *WriteOptions {
 	return nil
 }
 
-// One change. Its type belongs to the field's name: `count` and `assign` under one name are two fields.
+// One change to a CRDT. A field is identified by its name and its type, so `count` and `assign` with the same path
+// change two separate fields.
 type Change struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+	// The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+	// each. Default: empty, which changes the key's top-level value.
 	Path []string `protobuf:"bytes,1,rep,name=path,proto3" json:"path,omitempty"`
-	// What to do. Required. All but `remove` create the field if need be.
+	// The change to make. Required. Every change except `remove` creates the field if it doesn't exist.
 	//
 	// Types that are valid to be assigned to Change:
 	//
@@ -1454,52 +1479,54 @@ type isChange_Change interface {
 }
 
 type Change_Count struct {
-	// Add this to a counter; less than zero subtracts.
+	// Adds this amount to a counter. A negative amount subtracts.
 	Count int64 `protobuf:"zigzag64,2,opt,name=count,proto3,oneof"`
 }
 
 type Change_CountUp struct {
-	// Add this to a counter that only counts up.
+	// Adds this amount to a grow-only counter.
 	CountUp uint64 `protobuf:"varint,3,opt,name=count_up,json=countUp,proto3,oneof"`
 }
 
 type Change_AtLeast struct {
-	// Raise a maximum to this, if it is smaller.
+	// Raises a maximum to this number if it is currently smaller.
 	AtLeast int64 `protobuf:"zigzag64,4,opt,name=at_least,json=atLeast,proto3,oneof"`
 }
 
 type Change_AtMost struct {
-	// Lower a minimum to this, if it is larger.
+	// Lowers a minimum to this number if it is currently larger.
 	AtMost int64 `protobuf:"zigzag64,5,opt,name=at_most,json=atMost,proto3,oneof"`
 }
 
 type Change_Flag struct {
-	// Enable a flag, or disable it. Enabling wins over a disabling that had not seen it.
+	// Enables or disables a flag. If both happen concurrently, the flag is enabled.
 	Flag bool `protobuf:"varint,6,opt,name=flag,proto3,oneof"`
 }
 
 type Change_Assign struct {
-	// Assign a value to a register. The latest one stays.
+	// Assigns a value to a register. The latest assignment wins.
 	Assign *Value `protobuf:"bytes,7,opt,name=assign,proto3,oneof"`
 }
 
 type Change_Set struct {
-	// Change a set. Adding a member wins over a removal that had not seen it.
+	// Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
 	Set *SetChange `protobuf:"bytes,9,opt,name=set,proto3,oneof"`
 }
 
 type Change_OnceSet struct {
-	// Change a set to which a removed member never returns.
+	// Adds or removes members of a set in which a removed member can never be added again.
 	OnceSet *SetChange `protobuf:"bytes,11,opt,name=once_set,json=onceSet,proto3,oneof"`
 }
 
 type Change_Remove struct {
-	// Remove everything under `path`, which is required here. Must be true. A change wins over a removal that had not seen it.
+	// Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
+	// Must be true if set.
 	Remove bool `protobuf:"varint,12,opt,name=remove,proto3,oneof"`
 }
 
 type Change_RunningTotal struct {
-	// Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+	// Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+	// counted twice. It is available only in linearizable buckets.
 	RunningTotal *RunningTotal `protobuf:"bytes,13,opt,name=running_total,json=runningTotal,proto3,oneof"`
 }
 
@@ -1523,18 +1550,22 @@ func (*Change_Remove) isChange_Change() {}
 
 func (*Change_RunningTotal) isChange_Change() {}
 
-// Everything that one client has added to a counter so far. The counter remembers it for each client. So a call that is repeated, however late and
-// through whichever node, changes nothing.
+// The total that one client has added to a counter so far. The counter stores each client's total, so a duplicate call
+// has no effect, no matter when it arrives or through which node.
 //
-// A client has one call under way, and adds up what waits. When a call fails, the next one settles it: what its total leaves out does not count.
+// A client keeps one call in flight and accumulates further increments while it waits. If a call fails, the next call
+// determines its outcome: an amount that the next total leaves out is not counted.
 type RunningTotal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names the client to this counter. Empty in its first call, which adds nothing and has no sequence: UpdateResponse.writer_id has the name to
-	// use from then on. A counter remembers 4,096 clients, and forgets the one that has been idle longest: FAILED_PRECONDITION + WRITER_EXPIRED.
+	// The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
+	// number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
+	// that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
 	WriterId []byte `protobuf:"bytes,1,opt,name=writer_id,json=writerId,proto3" json:"writer_id,omitempty"`
-	// Which call of the client this is, from 1. Repeat a call without an answer with the same sequence and total, and with WriteOptions.retry.
+	// The sequence number of this call, starting at 1. If a call gets no response, retry it with the same sequence number
+	// and total, and set `WriteOptions.retry`.
 	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// What this client has added in all, this call included; less than zero if it has subtracted more.
+	// The sum of everything that this client has added, including this call. It is negative if the client has subtracted
+	// more than it has added.
 	Total         int64 `protobuf:"zigzag64,3,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1591,12 +1622,13 @@ func (x *RunningTotal) GetTotal() int64 {
 	return 0
 }
 
-// Members to remove and to add, 1 to 1,024 bytes each. One that is in both lists is there afterwards, except in a `once_set`.
+// The members to add to and remove from a set. Each member is 1 to 1,024 bytes. A member that appears in both lists
+// ends up in the set, except in a `once_set`.
 type SetChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Members to add.
+	// The members to add.
 	Add [][]byte `protobuf:"bytes,1,rep,name=add,proto3" json:"add,omitempty"`
-	// Members to remove.
+	// The members to remove.
 	Remove        [][]byte `protobuf:"bytes,2,rep,name=remove,proto3" json:"remove,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1646,19 +1678,19 @@ func (x *SetChange) GetRemove() [][]byte {
 	return nil
 }
 
-// The value is changed.
+// The result of an update.
 type UpdateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+	// The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
 	Value *MergedValue `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
-	// Covers what that replica holds. Give it to a later Update whose removals shall affect only that, or as ReadOptions.min_context to read
-	// this update back at any level. At most 4 KiB.
+	// A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
+	// removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
-	// How far the update had come.
+	// How far the update had been replicated when the server responded.
 	Report *WriteReport `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
-	// The name of the write that the update made.
+	// The dot of the update.
 	Dot *Dot `protobuf:"bytes,4,opt,name=dot,proto3" json:"dot,omitempty"`
-	// For a RunningTotal without a `writer_id`: the one to use from now on. Else unset.
+	// The writer ID to use in later calls. It is set only in response to a `RunningTotal` that has no `writer_id`.
 	WriterId      []byte `protobuf:"bytes,5,opt,name=writer_id,json=writerId,proto3,oneof" json:"writer_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1729,12 +1761,13 @@ func (x *UpdateResponse) GetWriterId() []byte {
 	return nil
 }
 
-// Asks for many keys.
+// A request to read multiple keys.
 type BatchGetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+	// The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+	// (`TOO_LARGE`).
 	Keys []*Key `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
-	// How to read, for every key. `min_context` belongs to one key and is not allowed here.
+	// The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
 	Options       *ReadOptions `protobuf:"bytes,2,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1784,14 +1817,14 @@ func (x *BatchGetRequest) GetOptions() *ReadOptions {
 	return nil
 }
 
-// The result for one key.
+// The result for one key of a batch.
 type BatchGetResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which key: its position in BatchGetRequest.keys, from 0.
+	// The zero-based position of the key in `BatchGetRequest.keys`.
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// Why this item failed. Unset: OK.
+	// The error for this item. It is unset if the item succeeded.
 	Status *ItemStatus `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
-	// The answer. Unset if the item failed.
+	// The state of the key. It is unset if the item failed.
 	Result        *GetResponse `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1848,10 +1881,10 @@ func (x *BatchGetResponse) GetResult() *GetResponse {
 	return nil
 }
 
-// One write of a batch.
+// One write in a batch.
 type Mutation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What to do. Required.
+	// The write to perform. Required.
 	//
 	// Types that are valid to be assigned to Op:
 	//
@@ -1932,17 +1965,17 @@ type isMutation_Op interface {
 }
 
 type Mutation_Put struct {
-	// Store a value.
+	// Stores a value.
 	Put *PutRequest `protobuf:"bytes,1,opt,name=put,proto3,oneof"`
 }
 
 type Mutation_Delete struct {
-	// Delete a key.
+	// Deletes a key.
 	Delete *DeleteRequest `protobuf:"bytes,2,opt,name=delete,proto3,oneof"`
 }
 
 type Mutation_Update struct {
-	// Change a value that merges by itself.
+	// Updates a CRDT.
 	Update *UpdateRequest `protobuf:"bytes,3,opt,name=update,proto3,oneof"`
 }
 
@@ -1952,15 +1985,14 @@ func (*Mutation_Delete) isMutation_Op() {}
 
 func (*Mutation_Update) isMutation_Op() {}
 
-// Asks for many writes.
+// A request to write multiple keys.
 type BatchWriteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-	// of the same key take effect in no particular order.
+	// The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+	// (`TOO_LARGE`). Writes to the same key are applied in no particular order.
 	Mutations []*Mutation `protobuf:"bytes,1,rep,name=mutations,proto3" json:"mutations,omitempty"`
-	// How to write, for items that have no options of their own. A request_id given here covers the
-	// whole batch: each item gets one of its own, derived from it and from the item's index, so the
-	// batch may be sent again as it was.
+	// The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+	// derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
 	Options       *WriteOptions `protobuf:"bytes,3,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2010,14 +2042,14 @@ func (x *BatchWriteRequest) GetOptions() *WriteOptions {
 	return nil
 }
 
-// The result of one write.
+// The result of one write in a batch.
 type BatchWriteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which mutation: its position in BatchWriteRequest.mutations, from 0.
+	// The zero-based position of the write in `BatchWriteRequest.mutations`.
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// Why this item failed. Unset: OK.
+	// The error for this item. It is unset if the item succeeded.
 	Status *ItemStatus `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
-	// The answer, of the same kind as the mutation. Unset if the item failed.
+	// The result, which has the same kind as the mutation. It is unset if the item failed.
 	//
 	// Types that are valid to be assigned to Result:
 	//
@@ -2112,17 +2144,17 @@ type isBatchWriteResponse_Result interface {
 }
 
 type BatchWriteResponse_Put struct {
-	// The answer to a put.
+	// The result of a put.
 	Put *PutResponse `protobuf:"bytes,3,opt,name=put,proto3,oneof"`
 }
 
 type BatchWriteResponse_Delete struct {
-	// The answer to a delete.
+	// The result of a deletion.
 	Delete *DeleteResponse `protobuf:"bytes,4,opt,name=delete,proto3,oneof"`
 }
 
 type BatchWriteResponse_Update struct {
-	// The answer to an update.
+	// The result of an update.
 	Update *UpdateResponse `protobuf:"bytes,5,opt,name=update,proto3,oneof"`
 }
 
@@ -2132,11 +2164,11 @@ func (*BatchWriteResponse_Delete) isBatchWriteResponse_Result() {}
 
 func (*BatchWriteResponse_Update) isBatchWriteResponse_Result() {}
 
-// Some operations of a pipeline.
+// A group of operations sent on a pipeline.
 type PipelineRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As many as are ready: up to 1,000, the message at most 4 MiB. The server may answer in other
-	// groups.
+	// The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
+	// differently.
 	Operations    []*Operation `protobuf:"bytes,1,rep,name=operations,proto3" json:"operations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2179,12 +2211,12 @@ func (x *PipelineRequest) GetOperations() []*Operation {
 	return nil
 }
 
-// One operation of a pipeline.
+// One operation in a pipeline.
 type Operation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Chosen by the client: below 2^53, and unique among those in flight on this stream.
+	// An ID that the client chooses. It must be less than 2^53 and unique among the operations in flight on this stream.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What to do. Required.
+	// The operation to perform. Required.
 	//
 	// Types that are valid to be assigned to Op:
 	//
@@ -2194,8 +2226,8 @@ type Operation struct {
 	//	*Operation_Touch
 	//	*Operation_Update
 	Op isOperation_Op `protobuf_oneof:"op"`
-	// How long this operation may take, from its arrival. More than zero; longer than the server's
-	// limit is cut to it. Default: the server's default for calls without a deadline.
+	// The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+	// shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
 	Timeout       *durationpb.Duration `protobuf:"bytes,5,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2302,27 +2334,27 @@ type isOperation_Op interface {
 }
 
 type Operation_Get struct {
-	// Read a key.
+	// Reads a key.
 	Get *GetRequest `protobuf:"bytes,2,opt,name=get,proto3,oneof"`
 }
 
 type Operation_Put struct {
-	// Store a value.
+	// Stores a value.
 	Put *PutRequest `protobuf:"bytes,3,opt,name=put,proto3,oneof"`
 }
 
 type Operation_Delete struct {
-	// Delete a key.
+	// Deletes a key.
 	Delete *DeleteRequest `protobuf:"bytes,4,opt,name=delete,proto3,oneof"`
 }
 
 type Operation_Touch struct {
-	// Change when a key expires.
+	// Changes the expiration time of a key.
 	Touch *TouchRequest `protobuf:"bytes,6,opt,name=touch,proto3,oneof"`
 }
 
 type Operation_Update struct {
-	// Change a value that merges by itself.
+	// Updates a CRDT.
 	Update *UpdateRequest `protobuf:"bytes,7,opt,name=update,proto3,oneof"`
 }
 
@@ -2336,10 +2368,10 @@ func (*Operation_Touch) isOperation_Op() {}
 
 func (*Operation_Update) isOperation_Op() {}
 
-// Some results of a pipeline.
+// A group of results from a pipeline.
 type PipelineResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The results that are ready, in any order; one for each operation.
+	// The results that are ready, in any order. Each operation produces one result.
 	Results       []*OperationResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2382,14 +2414,14 @@ func (x *PipelineResponse) GetResults() []*OperationResult {
 	return nil
 }
 
-// The result of one operation of a pipeline.
+// The result of one operation in a pipeline.
 type OperationResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which operation: its Operation.id.
+	// The `Operation.id` of the operation.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Why the operation failed. Unset: OK.
+	// The error for this operation. It is unset if the operation succeeded.
 	Status *ItemStatus `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
-	// The answer, of the same kind as the operation. Unset if the operation failed.
+	// The result, which has the same kind as the operation. It is unset if the operation failed.
 	//
 	// Types that are valid to be assigned to Result:
 	//
@@ -2504,27 +2536,27 @@ type isOperationResult_Result interface {
 }
 
 type OperationResult_Get struct {
-	// The answer to a get.
+	// The result of a get.
 	Get *GetResponse `protobuf:"bytes,3,opt,name=get,proto3,oneof"`
 }
 
 type OperationResult_Put struct {
-	// The answer to a put.
+	// The result of a put.
 	Put *PutResponse `protobuf:"bytes,4,opt,name=put,proto3,oneof"`
 }
 
 type OperationResult_Delete struct {
-	// The answer to a delete.
+	// The result of a deletion.
 	Delete *DeleteResponse `protobuf:"bytes,5,opt,name=delete,proto3,oneof"`
 }
 
 type OperationResult_Touch struct {
-	// The answer to a touch.
+	// The result of a touch.
 	Touch *TouchResponse `protobuf:"bytes,6,opt,name=touch,proto3,oneof"`
 }
 
 type OperationResult_Update struct {
-	// The answer to an update.
+	// The result of an update.
 	Update *UpdateResponse `protobuf:"bytes,7,opt,name=update,proto3,oneof"`
 }
 
@@ -2538,14 +2570,14 @@ func (*OperationResult_Touch) isOperationResult_Result() {}
 
 func (*OperationResult_Update) isOperationResult_Result() {}
 
-// Asks what became of one write.
+// A request for the outcome of one write.
 type GetWriteOutcomeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The key that the write was for. Required.
+	// The key of the write. Required.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// The request id that the write carried: exactly 16 bytes. Required.
+	// The request ID of the write, exactly 16 bytes. Required.
 	RequestId []byte `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// How many replicas to ask. Only the strength matters. Default: as the bucket says.
+	// How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
 	Options       *ReadOptions `protobuf:"bytes,3,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2602,14 +2634,14 @@ func (x *GetWriteOutcomeRequest) GetOptions() *ReadOptions {
 	return nil
 }
 
-// What became of one write.
+// The outcome of one write.
 type GetWriteOutcomeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether the write was found.
 	Outcome GetWriteOutcomeResponse_Outcome `protobuf:"varint,1,opt,name=outcome,proto3,enum=kindred.v1.GetWriteOutcomeResponse_Outcome" json:"outcome,omitempty"`
-	// The name of the version that the write made. Set with APPLIED.
+	// The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
 	Dot *Dot `protobuf:"bytes,2,opt,name=dot,proto3" json:"dot,omitempty"`
-	// Covers what the replicas that were asked hold. At most 4 KiB.
+	// A context that covers the state of the queried replicas, at most 4 KiB.
 	Context       []byte `protobuf:"bytes,3,opt,name=context,proto3" json:"context,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2666,21 +2698,24 @@ func (x *GetWriteOutcomeResponse) GetContext() []byte {
 	return nil
 }
 
-// Asks for the keys of a range.
+// A request to list the keys in a range.
 type ScanRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which keys. Required.
+	// The keys to scan. Required.
 	Range *KeyRange `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
-	// What to answer of each key. Default: KEYS.
+	// What to return for each key. Default: `CONTENT_KEYS`.
 	Content ScanRequest_Content `protobuf:"varint,2,opt,name=content,proto3,enum=kindred.v1.ScanRequest_Content" json:"content,omitempty"`
-	// How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+	// The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+	// `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
 	Options *ReadOptions `protobuf:"bytes,3,opt,name=options,proto3" json:"options,omitempty"`
-	// Where to go on: ScanResponse.resume_token of a scan with the same range, content and direction. At most 2 KiB. Another one:
-	// INVALID_ARGUMENT + RESUME_INVALID. Default: empty, from the start.
+	// The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
+	// range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
+	// which starts at the beginning.
 	ResumeToken []byte `protobuf:"bytes,4,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
-	// End after so many rows. Default: 0, no bound.
+	// The maximum number of rows to return. Default: 0, which means no limit.
 	Limit uint64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Begin with the last key of the range. Only with a group in `range.group`: other keys come in no useful order. Default: false.
+	// Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
+	// ordered. Default: false.
 	Reverse       bool `protobuf:"varint,7,opt,name=reverse,proto3" json:"reverse,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2758,17 +2793,19 @@ func (x *ScanRequest) GetReverse() bool {
 	return false
 }
 
-// Some of the keys. The stream ends with a message that has `done`, or when there were ScanRequest.limit rows. One that breaks off before, with
-// or without an error, is good as far as it came: go on with the last token.
+// One page of a scan. The stream ends after a message with `done`, or after `ScanRequest.limit` rows. If it ends
+// earlier, with or without an error, the rows that you received are valid and you can continue from the last resume
+// token.
 type ScanResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+	// The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
 	Rows []*ScanRow `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
-	// Goes on behind the last row of this message. Always set, and valid as long as the cluster lives.
+	// A token that continues the scan after the last row of this message. It is always set and stays valid for the
+	// lifetime of the cluster.
 	ResumeToken []byte `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
-	// What the scan has done, with all parts of it before ScanRequest.resume_token.
+	// The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
 	Progress *ScanProgress `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
-	// The range is finished.
+	// Whether the scan has reached the end of the range.
 	Done          bool `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2832,12 +2869,12 @@ func (x *ScanResponse) GetDone() bool {
 	return false
 }
 
-// One key that has a value. Deleted and expired keys are no rows.
+// One key that has a value. Scans skip deleted and expired keys.
 type ScanRow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The key.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+	// The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
 	Result        *GetResponse `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2887,14 +2924,14 @@ func (x *ScanRow) GetResult() *GetResponse {
 	return nil
 }
 
-// How far a scan is.
+// The progress of a scan.
 type ScanProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How much of the bucket is done, from 0 to 1.
+	// The fraction of the bucket that has been scanned, from 0 to 1.
 	Fraction float64 `protobuf:"fixed64,1,opt,name=fraction,proto3" json:"fraction,omitempty"`
-	// How many keys were found. With CONTENT_COUNT, too.
+	// The number of keys found. It is also set with `CONTENT_COUNT`.
 	Rows uint64 `protobuf:"varint,2,opt,name=rows,proto3" json:"rows,omitempty"`
-	// The bytes of these keys, and with CONTENT_VERSIONS of their values, as they are stored.
+	// The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values.
 	Bytes         uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

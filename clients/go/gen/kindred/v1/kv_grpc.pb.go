@@ -37,36 +37,39 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Reads and writes keys. Any node serves any request: a client needs one address and this stub.
+// Reads and writes keys. Any node can serve any request, so a client needs only one address.
 //
-// Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
-// server's limit is cut to it; the server gives up a little before the client's deadline, so that the
-// detail arrives.
+// A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+// exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+// client.
 type KeyValueServiceClient interface {
-	// Reads a key. OK also when the key is absent: absence has a context that the next write needs.
+	// Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write.
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
-	// Stores a value. With a context it supersedes exactly what that context covers.
+	// Stores a value. If the request has a context, the value replaces exactly the versions that the context covers.
 	Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PutResponse, error)
-	// Deletes a key. OK also when the key is absent. A value that raced the delete survives it.
+	// Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+	// deletion.
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*DeleteResponse, error)
-	// Changes when a key expires, and nothing else about it.
+	// Changes the expiration time of a key without changing its value.
 	Touch(ctx context.Context, in *TouchRequest, opts ...grpc.CallOption) (*TouchResponse, error)
-	// Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-	// changes that race leave no siblings.
+	// Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+	// automatically instead of creating siblings.
 	Update(ctx context.Context, in *UpdateRequest, opts ...grpc.CallOption) (*UpdateResponse, error)
-	// Reads many keys. Each item succeeds or fails alone; the results are streamed as they come, in
-	// any order, one for each key, matched by index. Nothing is ever left "unprocessed".
+	// Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
+	// order in which they complete. Use `index` to match results to keys.
 	BatchGet(ctx context.Context, in *BatchGetRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BatchGetResponse], error)
-	// Writes many keys. The items are independent (this is no transaction); the results are streamed
-	// as they come, in any order, one for each mutation, matched by index.
+	// Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
+	// one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
 	BatchWrite(ctx context.Context, in *BatchWriteRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BatchWriteResponse], error)
-	// Many operations over one stream, answered in any order and matched by id: the fast path. The
-	// server handles together what arrives together; a client may have thousands in flight.
+	// Runs many operations over one stream, which gives the highest throughput. The server processes operations that
+	// arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
+	// match results to operations.
 	Pipeline(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PipelineRequest, PipelineResponse], error)
-	// Finds keys: all of a bucket, or those of a range. May be broken off at any time, and resumed through any node. The keys of a group come in
-	// the order of their bytes, all others in no useful order. A scan is no snapshot: what is written meanwhile may be in it or not, key by key.
+	// Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
+	// keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
+	// snapshot: each key that is written during the scan may or may not be included.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
-	// Tells whether the write with a request id has happened: for use after a lost reply.
+	// Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
 	GetWriteOutcome(ctx context.Context, in *GetWriteOutcomeRequest, opts ...grpc.CallOption) (*GetWriteOutcomeResponse, error)
 }
 
@@ -212,36 +215,39 @@ func (c *keyValueServiceClient) GetWriteOutcome(ctx context.Context, in *GetWrit
 // All implementations must embed UnimplementedKeyValueServiceServer
 // for forward compatibility.
 //
-// Reads and writes keys. Any node serves any request: a client needs one address and this stub.
+// Reads and writes keys. Any node can serve any request, so a client needs only one address.
 //
-// Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
-// server's limit is cut to it; the server gives up a little before the client's deadline, so that the
-// detail arrives.
+// A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+// exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+// client.
 type KeyValueServiceServer interface {
-	// Reads a key. OK also when the key is absent: absence has a context that the next write needs.
+	// Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write.
 	Get(context.Context, *GetRequest) (*GetResponse, error)
-	// Stores a value. With a context it supersedes exactly what that context covers.
+	// Stores a value. If the request has a context, the value replaces exactly the versions that the context covers.
 	Put(context.Context, *PutRequest) (*PutResponse, error)
-	// Deletes a key. OK also when the key is absent. A value that raced the delete survives it.
+	// Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+	// deletion.
 	Delete(context.Context, *DeleteRequest) (*DeleteResponse, error)
-	// Changes when a key expires, and nothing else about it.
+	// Changes the expiration time of a key without changing its value.
 	Touch(context.Context, *TouchRequest) (*TouchResponse, error)
-	// Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-	// changes that race leave no siblings.
+	// Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+	// automatically instead of creating siblings.
 	Update(context.Context, *UpdateRequest) (*UpdateResponse, error)
-	// Reads many keys. Each item succeeds or fails alone; the results are streamed as they come, in
-	// any order, one for each key, matched by index. Nothing is ever left "unprocessed".
+	// Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
+	// order in which they complete. Use `index` to match results to keys.
 	BatchGet(*BatchGetRequest, grpc.ServerStreamingServer[BatchGetResponse]) error
-	// Writes many keys. The items are independent (this is no transaction); the results are streamed
-	// as they come, in any order, one for each mutation, matched by index.
+	// Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
+	// one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
 	BatchWrite(*BatchWriteRequest, grpc.ServerStreamingServer[BatchWriteResponse]) error
-	// Many operations over one stream, answered in any order and matched by id: the fast path. The
-	// server handles together what arrives together; a client may have thousands in flight.
+	// Runs many operations over one stream, which gives the highest throughput. The server processes operations that
+	// arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
+	// match results to operations.
 	Pipeline(grpc.BidiStreamingServer[PipelineRequest, PipelineResponse]) error
-	// Finds keys: all of a bucket, or those of a range. May be broken off at any time, and resumed through any node. The keys of a group come in
-	// the order of their bytes, all others in no useful order. A scan is no snapshot: what is written meanwhile may be in it or not, key by key.
+	// Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
+	// keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
+	// snapshot: each key that is written during the scan may or may not be included.
 	Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error
-	// Tells whether the write with a request id has happened: for use after a lost reply.
+	// Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
 	GetWriteOutcome(context.Context, *GetWriteOutcomeRequest) (*GetWriteOutcomeResponse, error)
 	mustEmbedUnimplementedKeyValueServiceServer()
 }

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: kindred/v1/operation.proto
 
-// The client API of Kindred: long-running work that an operator starts.
+// The client API of Kindred: long-running operations.
 
 package kindredv1
 
@@ -24,19 +24,19 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// How far it is.
+// The state of a long-running operation.
 type LongRunning_State int32
 
 const (
 	// Never sent.
 	LongRunning_STATE_UNSPECIFIED LongRunning_State = 0
-	// At work.
+	// The operation is running.
 	LongRunning_STATE_RUNNING LongRunning_State = 1
-	// Finished.
+	// The operation finished.
 	LongRunning_STATE_DONE LongRunning_State = 2
-	// Gave up: see error.
+	// The operation failed. See `LongRunning.error`.
 	LongRunning_STATE_FAILED LongRunning_State = 3
-	// Stopped by CancelOperation.
+	// The operation was stopped by `CancelOperation`.
 	LongRunning_STATE_CANCELLED LongRunning_State = 4
 )
 
@@ -85,14 +85,14 @@ func (LongRunning_State) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{4, 0}
 }
 
-// Asks for a repair.
+// A request to start a repair.
 type StartRepairRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only this bucket. Empty: all.
+	// The bucket to repair. Default: all buckets.
 	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
-	// Count differences, and change nothing.
+	// Whether to only count the differences without repairing them.
 	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// Send and receive at most so many bytes a second. 0: the node's setting.
+	// The maximum number of bytes to send and receive per second. Default: 0, which uses the node's setting.
 	BytesPerSecondMax uint64 `protobuf:"varint,3,opt,name=bytes_per_second_max,json=bytesPerSecondMax,proto3" json:"bytes_per_second_max,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -149,10 +149,10 @@ func (x *StartRepairRequest) GetBytesPerSecondMax() uint64 {
 	return 0
 }
 
-// A repair has begun.
+// The result of starting a repair.
 type StartRepairResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The operation.
+	// The new operation.
 	Operation     *LongRunning `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -195,19 +195,20 @@ func (x *StartRepairResponse) GetOperation() *LongRunning {
 	return nil
 }
 
-// Asks to delete keys.
+// A request to delete a range of keys.
 type StartDeleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which keys. Required.
+	// The keys to delete. Required.
 	Range *KeyRange `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
-	// Must be true if the range has no group, prefix, start or end; an empty group is none. Default: false.
+	// Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
+	// start or end. An empty group counts as no group. Default: false.
 	WholeBucket bool `protobuf:"varint,2,opt,name=whole_bucket,json=wholeBucket,proto3" json:"whole_bucket,omitempty"`
-	// Count the keys, and delete none. Default: false.
+	// Whether to only count the keys without deleting them. Default: false.
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// Delete at most so many keys a second. 0: the node's setting.
+	// The maximum number of keys to delete per second. Default: 0, which uses the node's setting.
 	KeysPerSecondMax uint32 `protobuf:"varint,4,opt,name=keys_per_second_max,json=keysPerSecondMax,proto3" json:"keys_per_second_max,omitempty"`
-	// Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-	// LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+	// Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+	// `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
 	WrittenBefore *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=written_before,json=writtenBefore,proto3" json:"written_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -278,10 +279,10 @@ func (x *StartDeleteRequest) GetWrittenBefore() *timestamppb.Timestamp {
 	return nil
 }
 
-// The deletion has begun.
+// The result of starting a range deletion.
 type StartDeleteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The operation.
+	// The new operation.
 	Operation     *LongRunning `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -324,35 +325,39 @@ func (x *StartDeleteResponse) GetOperation() *LongRunning {
 	return nil
 }
 
-// Work that goes on while nobody waits.
+// An operation that runs in the background.
 type LongRunning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its name, unique on its node.
+	// The ID of the operation, which is unique on its node.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What it is: "repair" or "delete".
+	// The kind of operation: `repair` or `delete`.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	// How far it is.
+	// The state of the operation.
 	State LongRunning_State `protobuf:"varint,3,opt,name=state,proto3,enum=kindred.v1.LongRunning_State" json:"state,omitempty"`
-	// How much of it is done: 0 to 1.
+	// The fraction of the work that is done, from 0 to 1.
 	Progress float64 `protobuf:"fixed64,4,opt,name=progress,proto3" json:"progress,omitempty"`
-	// When it began.
+	// When the operation started.
 	StartedAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
-	// When it ended. Unset: it has not.
+	// When the operation ended. It is unset while the operation is running.
 	FinishedAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=finished_at,json=finishedAt,proto3" json:"finished_at,omitempty"`
-	// What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-	// keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-	// not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-	// were up: start it again).
+	// The work done so far, by counter name. Each name includes its unit.
+	//
+	// A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+	// `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+	// that were unavailable or not ready, and `detail` lists them.
+	//
+	// A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+	// during the deletion or had too few available replicas. Start the deletion again to remove them.
 	Counters map[string]uint64 `protobuf:"bytes,7,rep,name=counters,proto3" json:"counters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// Why it gave up. Unset: it did not.
+	// Why the operation failed. It is unset unless the operation failed.
 	Error *ItemStatus `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
-	// The node that does it.
+	// The ID of the node that runs the operation.
 	NodeId string `protobuf:"bytes,9,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// What it is doing, in a sentence for people.
+	// A one-sentence, human-readable description of what the operation is doing.
 	Detail string `protobuf:"bytes,10,opt,name=detail,proto3" json:"detail,omitempty"`
-	// It only counts, and changes nothing.
+	// Whether the operation only counts keys and changes nothing.
 	DryRun bool `protobuf:"varint,11,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// The only bucket that it looks at. Empty: all.
+	// The bucket that the operation is limited to. It is empty if the operation covers all buckets.
 	Bucket        string `protobuf:"bytes,12,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -472,10 +477,10 @@ func (x *LongRunning) GetBucket() string {
 	return ""
 }
 
-// Asks for one operation.
+// A request for one operation.
 type GetOperationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN.
+	// The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
 	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -518,10 +523,10 @@ func (x *GetOperationRequest) GetId() string {
 	return ""
 }
 
-// One operation.
+// The requested operation.
 type GetOperationResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The operation.
+	// The current state of the operation.
 	Operation     *LongRunning `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -564,10 +569,10 @@ func (x *GetOperationResponse) GetOperation() *LongRunning {
 	return nil
 }
 
-// Asks for the operations.
+// A request for the node's operations.
 type ListOperationsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Leave out those that have ended.
+	// Whether to leave out operations that have ended.
 	RunningOnly   bool `protobuf:"varint,1,opt,name=running_only,json=runningOnly,proto3" json:"running_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -610,10 +615,10 @@ func (x *ListOperationsRequest) GetRunningOnly() bool {
 	return false
 }
 
-// The operations.
+// The node's operations.
 type ListOperationsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Newest first.
+	// The operations, newest first.
 	Operations    []*LongRunning `protobuf:"bytes,1,rep,name=operations,proto3" json:"operations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -656,10 +661,11 @@ func (x *ListOperationsResponse) GetOperations() []*LongRunning {
 	return nil
 }
 
-// Asks to stop an operation.
+// A request to cancel an operation.
 type CancelOperationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. One that has ended stays as it is.
+	// The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
+	// has already ended has no effect.
 	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -702,10 +708,10 @@ func (x *CancelOperationRequest) GetId() string {
 	return ""
 }
 
-// The operation stops.
+// The result of canceling an operation.
 type CancelOperationResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The operation.
+	// The current state of the operation.
 	Operation     *LongRunning `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -748,10 +754,10 @@ func (x *CancelOperationResponse) GetOperation() *LongRunning {
 	return nil
 }
 
-// Asks to watch an operation.
+// A request to watch an operation.
 type WatchOperationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN.
+	// The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
 	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -794,10 +800,10 @@ func (x *WatchOperationRequest) GetId() string {
 	return ""
 }
 
-// An operation at a moment.
+// One update from a watched operation.
 type WatchOperationResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The operation.
+	// The current state of the operation.
 	Operation     *LongRunning `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: kindred/v1/operation.proto
 
-// The client API of Kindred: long-running work that an operator starts.
+// The client API of Kindred: long-running operations.
 
 package kindredv1
 
@@ -33,22 +33,25 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
-// last 100 of them.
+// Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+// until it stops.
 type OperationServiceClient interface {
-	// Compares all that the answering node holds with the other replicas, and repairs what differs. One at a time, dry runs
-	// included; a second one: FAILED_PRECONDITION and OPERATION_RUNNING. Every node of a cluster repairs what it holds: `kindred repair` asks all of them.
+	// Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
+	// whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
+	// runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartRepair(ctx context.Context, in *StartRepairRequest, opts ...grpc.CallOption) (*StartRepairResponse, error)
-	// Deletes all keys of a range. Each is deleted as it was read, so what is written meanwhile stays. One at a time on a node, dry runs included; a
-	// second one: FAILED_PRECONDITION and OPERATION_RUNNING.
+	// Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
+	// survive. A node runs one range deletion at a time, including dry runs. A second one fails with
+	// `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartDelete(ctx context.Context, in *StartDeleteRequest, opts ...grpc.CallOption) (*StartDeleteResponse, error)
-	// Shows one operation.
+	// Returns one operation.
 	GetOperation(ctx context.Context, in *GetOperationRequest, opts ...grpc.CallOption) (*GetOperationResponse, error)
-	// Shows the operations that the node remembers, newest first.
+	// Returns the operations that the node remembers, newest first.
 	ListOperations(ctx context.Context, in *ListOperationsRequest, opts ...grpc.CallOption) (*ListOperationsResponse, error)
-	// Stops an operation. What it has done stays done.
+	// Cancels an operation. Work that the operation has already done is not undone.
 	CancelOperation(ctx context.Context, in *CancelOperationRequest, opts ...grpc.CallOption) (*CancelOperationResponse, error)
-	// Shows an operation now, whenever it has come further, and when it ends; then the stream ends.
+	// Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
+	// the operation.
 	WatchOperation(ctx context.Context, in *WatchOperationRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchOperationResponse], error)
 }
 
@@ -133,22 +136,25 @@ type OperationService_WatchOperationClient = grpc.ServerStreamingClient[WatchOpe
 // All implementations must embed UnimplementedOperationServiceServer
 // for forward compatibility.
 //
-// Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
-// last 100 of them.
+// Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+// until it stops.
 type OperationServiceServer interface {
-	// Compares all that the answering node holds with the other replicas, and repairs what differs. One at a time, dry runs
-	// included; a second one: FAILED_PRECONDITION and OPERATION_RUNNING. Every node of a cluster repairs what it holds: `kindred repair` asks all of them.
+	// Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
+	// whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
+	// runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartRepair(context.Context, *StartRepairRequest) (*StartRepairResponse, error)
-	// Deletes all keys of a range. Each is deleted as it was read, so what is written meanwhile stays. One at a time on a node, dry runs included; a
-	// second one: FAILED_PRECONDITION and OPERATION_RUNNING.
+	// Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
+	// survive. A node runs one range deletion at a time, including dry runs. A second one fails with
+	// `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartDelete(context.Context, *StartDeleteRequest) (*StartDeleteResponse, error)
-	// Shows one operation.
+	// Returns one operation.
 	GetOperation(context.Context, *GetOperationRequest) (*GetOperationResponse, error)
-	// Shows the operations that the node remembers, newest first.
+	// Returns the operations that the node remembers, newest first.
 	ListOperations(context.Context, *ListOperationsRequest) (*ListOperationsResponse, error)
-	// Stops an operation. What it has done stays done.
+	// Cancels an operation. Work that the operation has already done is not undone.
 	CancelOperation(context.Context, *CancelOperationRequest) (*CancelOperationResponse, error)
-	// Shows an operation now, whenever it has come further, and when it ends; then the stream ends.
+	// Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
+	// the operation.
 	WatchOperation(*WatchOperationRequest, grpc.ServerStreamingServer[WatchOperationResponse]) error
 	mustEmbedUnimplementedOperationServiceServer()
 }

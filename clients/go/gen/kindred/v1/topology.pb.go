@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: kindred/v1/topology.proto
 
-// The client API of Kindred: the nodes of the cluster, and where keys live.
+// The client API of Kindred: the nodes of the cluster and the placement of keys.
 
 package kindredv1
 
@@ -25,18 +25,18 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Whether a node answers, as another node sees it. It decides which nodes are asked and where hints
-// are needed; it never decides who owns a key.
+// The availability of a node as another node sees it. The state determines which replicas are contacted and when hints
+// are stored. It never changes which nodes are the replicas of a key.
 type NodeState int32
 
 const (
 	// Never sent.
 	NodeState_NODE_STATE_UNSPECIFIED NodeState = 0
-	// It answers.
+	// The node is responding.
 	NodeState_NODE_STATE_UP NodeState = 2
-	// It has been silent for longer than usual: asked last, still written to.
+	// The node has been silent for longer than usual. It is queried last, but still receives writes.
 	NodeState_NODE_STATE_SUSPECT NodeState = 3
-	// It has been silent for so long that it counts as down: hints stand in for it.
+	// The node has been silent for so long that it is considered down. Its writes are stored as hints.
 	NodeState_NODE_STATE_FAILED NodeState = 4
 )
 
@@ -83,45 +83,47 @@ func (NodeState) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{0}
 }
 
-// One node of the cluster.
+// One node in the cluster.
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its name in the configuration, unique in the cluster.
+	// The ID of the node from its configuration, which is unique in the cluster.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Where clients reach it (gRPC): "host:port".
+	// The gRPC address for clients, as `host:port`.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	// The data centre it stands in. Empty if the configuration names none.
+	// The data center of the node. It is empty if none is configured.
 	Datacenter string `protobuf:"bytes,3,opt,name=datacenter,proto3" json:"datacenter,omitempty"`
-	// What it shares its fate with (a host, a rack, an availability zone): the replicas of a key are put
-	// in distinct zones while there are enough of them.
+	// The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
+	// different zones if there are enough zones.
 	Zone string `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
-	// Whether it answers the answering node.
+	// The state of the node as the responding node sees it.
 	State NodeState `protobuf:"varint,5,opt,name=state,proto3,enum=kindred.v1.NodeState" json:"state,omitempty"`
-	// How suspicious its silence is: -log10 of the chance that it is still to be heard, by the times between its signs of
-	// life (phi accrual). From 5 on it is SUSPECT, from 8 on it may be FAILED. 0 for the answering node, and for nodes
-	// that it does not listen to itself. At most 1,000.
+	// The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
+	// arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
+	// is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
 	Phi float64 `protobuf:"fixed64,6,opt,name=phi,proto3" json:"phi,omitempty"`
-	// Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-	// do not fit a JavaScript number). Filled only on request.
+	// The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+	// because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
 	Tokens []string `protobuf:"bytes,7,rep,name=tokens,proto3" json:"tokens,omitempty"`
-	// The share of all keys of which it holds a replica: 0 to 1. All nodes together: N.
+	// The fraction of all keys for which the node is a replica, from 0 to 1. The fractions of all nodes add up to N.
 	OwnedFraction float64 `protobuf:"fixed64,8,opt,name=owned_fraction,json=ownedFraction,proto3" json:"owned_fraction,omitempty"`
-	// How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+	// How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+	// if the skew is not known yet.
 	ClockSkew *durationpb.Duration `protobuf:"bytes,9,opt,name=clock_skew,json=clockSkew,proto3" json:"clock_skew,omitempty"`
-	// The release it runs, for example "0.1.0". Empty: not known yet.
+	// The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
 	Version string `protobuf:"bytes,10,opt,name=version,proto3" json:"version,omitempty"`
-	// Since when it has been up; for another node than the answering one, since when that one has heard
-	// from it without a break. Unset: it is not up.
+	// When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+	// between the two. It is unset if the node is not up.
 	UpSince *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=up_since,json=upSince,proto3" json:"up_since,omitempty"`
-	// How many keys it takes in relation to other nodes: 0.1 to 10. Default: 1.
+	// The node's share of the data relative to other nodes, from 0.1 to 10. Default: 1.
 	Weight float64 `protobuf:"fixed64,12,opt,name=weight,proto3" json:"weight,omitempty"`
-	// Where other nodes reach it (gRPC): "host:port". Clients have no business there.
+	// The gRPC address for other nodes, as `host:port`. Clients must not use it.
 	PeerAddress string `protobuf:"bytes,13,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
-	// How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+	// The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+	// for the responding node itself.
 	LastHeartbeatAgo *durationpb.Duration `protobuf:"bytes,14,opt,name=last_heartbeat_ago,json=lastHeartbeatAgo,proto3" json:"last_heartbeat_ago,omitempty"`
-	// Why it is in its state, in a sentence for people. Empty for the answering node.
+	// A one-sentence, human-readable explanation of `state`. It is empty for the responding node.
 	StateReason string `protobuf:"bytes,15,opt,name=state_reason,json=stateReason,proto3" json:"state_reason,omitempty"`
-	// Grows whenever the node refutes that it is suspected; what is said of an older one does not count.
+	// A counter that the node increases to refute a suspicion. Reports about an older incarnation are ignored.
 	Incarnation   uint64 `protobuf:"varint,16,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -269,17 +271,18 @@ func (x *Node) GetIncarnation() uint64 {
 	return 0
 }
 
-// The cluster.
+// The nodes of a cluster.
 type Topology struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster's name in the configuration.
+	// The name of the cluster from its configuration.
 	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// The version of the layout: which node owns what. Grows with every change.
+	// The map version, which increases with every change to the cluster map.
 	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// How a key becomes a token, exactly, so that any language can compute it: "xxh64" with seed 0 of the
-	// bucket, a zero byte, the key.
+	// The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
+	// byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
+	// one byte, and the group.
 	Hash string `protobuf:"bytes,3,opt,name=hash,proto3" json:"hash,omitempty"`
-	// All nodes, sorted by id.
+	// All nodes, sorted by ID.
 	Nodes         []*Node `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -343,10 +346,10 @@ func (x *Topology) GetNodes() []*Node {
 	return nil
 }
 
-// Asks for the cluster.
+// A request for the topology.
 type GetTopologyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Fill Node.tokens: some 160 for each node of weight 1. Default: false.
+	// Whether to fill `Node.tokens`, which has about 160 tokens for a node of weight 1. Default: false.
 	IncludeTokens bool `protobuf:"varint,1,opt,name=include_tokens,json=includeTokens,proto3" json:"include_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -389,10 +392,10 @@ func (x *GetTopologyRequest) GetIncludeTokens() bool {
 	return false
 }
 
-// The cluster.
+// The requested topology.
 type GetTopologyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster.
+	// The current topology.
 	Topology      *Topology `protobuf:"bytes,1,opt,name=topology,proto3" json:"topology,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -435,10 +438,10 @@ func (x *GetTopologyResponse) GetTopology() *Topology {
 	return nil
 }
 
-// Asks to be told of the cluster, now and whenever it changes.
+// A request to watch the topology.
 type WatchTopologyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Fill Node.tokens. Default: false.
+	// Whether to fill `Node.tokens`. Default: false.
 	IncludeTokens bool `protobuf:"varint,1,opt,name=include_tokens,json=includeTokens,proto3" json:"include_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -481,10 +484,10 @@ func (x *WatchTopologyRequest) GetIncludeTokens() bool {
 	return false
 }
 
-// The cluster at a moment.
+// One update to the topology.
 type WatchTopologyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster.
+	// The current topology.
 	Topology      *Topology `protobuf:"bytes,1,opt,name=topology,proto3" json:"topology,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -527,10 +530,10 @@ func (x *WatchTopologyResponse) GetTopology() *Topology {
 	return nil
 }
 
-// Asks where one key lives.
+// A request for the location of one key.
 type LocateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which key. Required.
+	// The key to locate. Required.
 	Key           *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -573,15 +576,15 @@ func (x *LocateRequest) GetKey() *Key {
 	return nil
 }
 
-// Where one key lives.
+// The location of one key.
 type LocateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The place of the key on the ring: 16 lower-case hexadecimal digits.
+	// The position of the key on the hash ring, as 16 lowercase hexadecimal digits.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-	// hints for those that are down.
+	// The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+	// unavailable replicas.
 	Replicas []*ReplicaPlace `protobuf:"bytes,2,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	// The version of the layout that says so.
+	// The map version that this location is based on.
 	TopologyEpoch uint64 `protobuf:"varint,3,opt,name=topology_epoch,json=topologyEpoch,proto3" json:"topology_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -641,11 +644,11 @@ func (x *LocateResponse) GetTopologyEpoch() uint64 {
 // One node in the preference list of a key.
 type ReplicaPlace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of the node.
+	// The ID of the node.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Whether it is one of the N replicas of the key; false: it would stand in.
+	// Whether the node is one of the key's N replicas. It is false for a fallback node.
 	Home bool `protobuf:"varint,2,opt,name=home,proto3" json:"home,omitempty"`
-	// Whether it answers the answering node.
+	// The state of the node as the responding node sees it.
 	State         NodeState `protobuf:"varint,3,opt,name=state,proto3,enum=kindred.v1.NodeState" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -702,10 +705,11 @@ func (x *ReplicaPlace) GetState() NodeState {
 	return NodeState_NODE_STATE_UNSPECIFIED
 }
 
-// Asks where the keys of one bucket live.
+// A request for the placement table of one bucket.
 type GetPlacementRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which bucket. Empty: "default". Buckets of the same replication have the same table.
+	// The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
+	// `default`.
 	Bucket        string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -748,21 +752,22 @@ func (x *GetPlacementRequest) GetBucket() string {
 	return ""
 }
 
-// Where the keys of one bucket live.
+// The placement table of one bucket.
 type GetPlacementResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The version of the layout that says so.
+	// The map version that this table is based on.
 	TopologyEpoch uint64 `protobuf:"varint,1,opt,name=topology_epoch,json=topologyEpoch,proto3" json:"topology_epoch,omitempty"`
-	// How a key becomes a token: as Topology.hash. A client that does not know it lets any node place its keys.
+	// The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
 	Hash string `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
-	// How many of the token's top bits are the number of the key's partition: 0 to 16. There are 2 to that power partitions.
+	// The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
+	// partitions is 2 to this power.
 	PartitionBits uint32 `protobuf:"varint,3,opt,name=partition_bits,json=partitionBits,proto3" json:"partition_bits,omitempty"`
-	// N: how many homes each partition has. At least 1.
+	// The replication factor (N), at least 1.
 	Replication uint32 `protobuf:"varint,4,opt,name=replication,proto3" json:"replication,omitempty"`
-	// All nodes, sorted by id.
+	// All nodes, sorted by ID.
 	Nodes []*PlacementNode `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-	// homes[p * N + N - 1], each an index into `nodes`, from 0.
+	// The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+	// order, are `homes[p * N]` through `homes[p * N + N - 1]`.
 	Homes         []uint32 `protobuf:"varint,6,rep,packed,name=homes,proto3" json:"homes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -840,12 +845,12 @@ func (x *GetPlacementResponse) GetHomes() []uint32 {
 	return nil
 }
 
-// One node that may be a home.
+// One node in a placement table.
 type PlacementNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its name in the configuration.
+	// The ID of the node from its configuration.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Where clients reach it (gRPC): "host:port".
+	// The gRPC address for clients, as `host:port`.
 	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

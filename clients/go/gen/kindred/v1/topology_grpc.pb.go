@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: kindred/v1/topology.proto
 
-// The client API of Kindred: the nodes of the cluster, and where keys live.
+// The client API of Kindred: the nodes of the cluster and the placement of keys.
 
 package kindredv1
 
@@ -31,17 +31,17 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Shows the nodes of the cluster and where keys live, as the answering node sees it.
+// Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
 type TopologyServiceClient interface {
-	// Shows all nodes.
+	// Returns all nodes.
 	GetTopology(ctx context.Context, in *GetTopologyRequest, opts ...grpc.CallOption) (*GetTopologyResponse, error)
-	// Shows all nodes at once, and again whenever the answering node sees one of them change. The stream ends only with
-	// the client, or with UNAVAILABLE when the node shuts down.
+	// Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
+	// continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
 	WatchTopology(ctx context.Context, in *WatchTopologyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchTopologyResponse], error)
-	// Tells which nodes keep a key. The key need not exist.
+	// Returns the nodes that store a key. The key doesn't have to exist.
 	Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error)
-	// Shows the whole table of homes of a bucket, for clients that send each key to one of its replicas themselves. Asked
-	// once, and again when the topology_epoch of a report differs.
+	// Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
+	// table once, and again whenever a read or write report has a different `topology_epoch`.
 	GetPlacement(ctx context.Context, in *GetPlacementRequest, opts ...grpc.CallOption) (*GetPlacementResponse, error)
 }
 
@@ -106,17 +106,17 @@ func (c *topologyServiceClient) GetPlacement(ctx context.Context, in *GetPlaceme
 // All implementations must embed UnimplementedTopologyServiceServer
 // for forward compatibility.
 //
-// Shows the nodes of the cluster and where keys live, as the answering node sees it.
+// Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
 type TopologyServiceServer interface {
-	// Shows all nodes.
+	// Returns all nodes.
 	GetTopology(context.Context, *GetTopologyRequest) (*GetTopologyResponse, error)
-	// Shows all nodes at once, and again whenever the answering node sees one of them change. The stream ends only with
-	// the client, or with UNAVAILABLE when the node shuts down.
+	// Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
+	// continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
 	WatchTopology(*WatchTopologyRequest, grpc.ServerStreamingServer[WatchTopologyResponse]) error
-	// Tells which nodes keep a key. The key need not exist.
+	// Returns the nodes that store a key. The key doesn't have to exist.
 	Locate(context.Context, *LocateRequest) (*LocateResponse, error)
-	// Shows the whole table of homes of a bucket, for clients that send each key to one of its replicas themselves. Asked
-	// once, and again when the topology_epoch of a report differs.
+	// Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
+	// table once, and again whenever a read or write report has a different `topology_epoch`.
 	GetPlacement(context.Context, *GetPlacementRequest) (*GetPlacementResponse, error)
 	mustEmbedUnimplementedTopologyServiceServer()
 }

@@ -25,19 +25,21 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// How many of the N replicas of a key (N = Bucket.replication) must answer before the client is
-// answered. More answers are always asked for writes: every write goes to all N.
+// How many of a key's N replicas must respond before the coordinator responds to the client. N is `Bucket.replication`.
+// A write is always sent to all N replicas, whatever its level.
 //
-// A read and a write overlap in at least one replica when their numbers add up to more than N, for
-// example QUORUM and QUORUM. A level that needs more than N replicas: INVALID_ARGUMENT +
-// INVALID_REQUEST.
+// A read and a write overlap in at least one replica if their replica counts add up to more than N, as they do when
+// both use `QUORUM`. A level that requires more than N replicas fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+//
+// Kindred currently treats a cluster as a single data center, so `LOCAL_ONE` is the same as `ONE`, and `LOCAL_QUORUM`
+// and `EACH_QUORUM` are the same as `QUORUM`.
 type ConsistencyLevel int32
 
 const (
-	// The default of the bucket: Bucket.default_read or Bucket.default_write.
+	// Uses `Bucket.default_read` or `Bucket.default_write`.
 	ConsistencyLevel_CONSISTENCY_LEVEL_UNSPECIFIED ConsistencyLevel = 0
-	// Writes only: one replica, or one hint stored durably by another node for a replica that is away.
-	// With a read: INVALID_ARGUMENT + INVALID_REQUEST.
+	// One replica, or one hint that another node has stored durably for an unavailable replica. This level is only for
+	// writes. A read fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
 	ConsistencyLevel_CONSISTENCY_LEVEL_ANY ConsistencyLevel = 1
 	// One replica.
 	ConsistencyLevel_CONSISTENCY_LEVEL_ONE ConsistencyLevel = 2
@@ -45,20 +47,20 @@ const (
 	ConsistencyLevel_CONSISTENCY_LEVEL_TWO ConsistencyLevel = 3
 	// Three replicas.
 	ConsistencyLevel_CONSISTENCY_LEVEL_THREE ConsistencyLevel = 4
-	// A majority: floor(N / 2) + 1 replicas. Reads at this level and above repair the replicas that
-	// were behind before they answer, so that a later read never goes back.
+	// A majority: floor(N / 2) + 1 replicas. Reads at this level and above repair stale replicas before they return, so a
+	// later read never returns an older state.
 	ConsistencyLevel_CONSISTENCY_LEVEL_QUORUM ConsistencyLevel = 5
 	// All N replicas.
 	ConsistencyLevel_CONSISTENCY_LEVEL_ALL ConsistencyLevel = 6
-	// One replica in the data centre of the coordinator.
+	// One replica in the coordinator's data center.
 	ConsistencyLevel_CONSISTENCY_LEVEL_LOCAL_ONE ConsistencyLevel = 7
-	// A majority of the replicas in the data centre of the coordinator.
+	// A majority of the replicas in the coordinator's data center.
 	ConsistencyLevel_CONSISTENCY_LEVEL_LOCAL_QUORUM ConsistencyLevel = 8
-	// A majority of the replicas in every data centre.
+	// A majority of the replicas in every data center.
 	ConsistencyLevel_CONSISTENCY_LEVEL_EACH_QUORUM ConsistencyLevel = 9
-	// The operation happens at one moment between its call and its answer. So it is with every operation in buckets with
-	// CONFLICT_POLICY_LINEARIZABLE, which also take QUORUM, with the same meaning, and no other level. With other buckets: INVALID_ARGUMENT +
-	// INVALID_REQUEST.
+	// The operation takes effect at one instant between its request and its response. Every operation in a linearizable
+	// bucket has this guarantee. Such buckets accept only this level and `QUORUM`, which means the same there. In other
+	// buckets, this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
 	ConsistencyLevel_CONSISTENCY_LEVEL_LINEARIZABLE ConsistencyLevel = 10
 )
 
@@ -119,18 +121,18 @@ func (ConsistencyLevel) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_types_proto_rawDescGZIP(), []int{0}
 }
 
-// What a replica must have done with a write before its acknowledgement counts.
+// How durably a replica must store a write before its acknowledgment counts.
 type Durability int32
 
 const (
-	// The default of the bucket: Bucket.default_durability.
+	// Uses `Bucket.default_durability`.
 	Durability_DURABILITY_UNSPECIFIED Durability = 0
-	// The write is in the replica's write-ahead log, perhaps only in the memory of its operating
-	// system: it survives the death of the process, not that of the machine.
+	// The write is in the replica's write-ahead log, but may still be in the operating system's cache. It survives a
+	// crash of the process, but not a crash of the machine.
 	Durability_DURABILITY_BUFFERED Durability = 1
-	// At least one of the acknowledging replicas has forced the write to its disk (fsync).
+	// At least one of the acknowledging replicas has flushed the write to disk with fsync.
 	Durability_DURABILITY_SYNC_ONE Durability = 2
-	// Every acknowledgement that counts toward the level comes after an fsync.
+	// Every replica that counts toward the consistency level has flushed the write to disk with fsync.
 	Durability_DURABILITY_SYNC_QUORUM Durability = 3
 )
 
@@ -177,18 +179,18 @@ func (Durability) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_types_proto_rawDescGZIP(), []int{1}
 }
 
-// What a read does when the key holds several concurrent versions.
+// What a read returns when the key has siblings.
 type ConflictMode int32
 
 const (
-	// RETURN_ALL.
+	// The same as `CONFLICT_MODE_RETURN_ALL`.
 	ConflictMode_CONFLICT_MODE_UNSPECIFIED ConflictMode = 0
-	// Answer every sibling.
+	// Returns all siblings.
 	ConflictMode_CONFLICT_MODE_RETURN_ALL ConflictMode = 1
-	// Answer one of them: the one written last by written_at, ties decided alike on every node. The
-	// context still covers all siblings, so a Put with it supersedes also those that were not shown.
+	// Returns the sibling with the latest `Version.written_at`. All nodes break ties in the same way. The context still
+	// covers all siblings, so a write with that context also replaces the siblings that were not returned.
 	ConflictMode_CONFLICT_MODE_PICK_LATEST ConflictMode = 2
-	// Answer no value: FAILED_PRECONDITION + CONFLICT, with the context in ErrorDetail.context.
+	// Fails with `FAILED_PRECONDITION` (`CONFLICT`) and returns the context in `ErrorDetail.context`.
 	ConflictMode_CONFLICT_MODE_FAIL ConflictMode = 3
 )
 
@@ -235,20 +237,19 @@ func (ConflictMode) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_types_proto_rawDescGZIP(), []int{2}
 }
 
-// What a write without a context does to what the key already holds.
+// How a write without a context treats the versions that the key already has.
 type BlindWrite int32
 
 const (
-	// The default of the bucket: Bucket.default_blind_write.
+	// Uses `Bucket.default_blind_write`.
 	BlindWrite_BLIND_WRITE_UNSPECIFIED BlindWrite = 0
-	// Supersede what the coordinating replica holds, without a round trip to the others. Two puts one
-	// after the other leave one value; writes that truly raced leave both.
+	// Replaces the versions on the coordinating replica, without reading from the other replicas first. Two sequential
+	// puts leave one value, and two concurrent puts leave both.
 	BlindWrite_BLIND_WRITE_OVERWRITE BlindWrite = 1
-	// Keep everything, add one version.
+	// Keeps all existing versions and adds the new one as a sibling.
 	BlindWrite_BLIND_WRITE_ADD_SIBLING BlindWrite = 2
-	// Refuse with FAILED_PRECONDITION + KEY_EXISTS if the coordinating replica holds a live value,
-	// with the context in ErrorDetail.context. Writes that race may still both pass and become
-	// siblings.
+	// Fails with `FAILED_PRECONDITION` (`KEY_EXISTS`) if the coordinating replica has a live value, and returns the
+	// context in `ErrorDetail.context`. Concurrent writes can still both succeed and become siblings.
 	BlindWrite_BLIND_WRITE_REJECT BlindWrite = 3
 )
 
@@ -295,17 +296,17 @@ func (BlindWrite) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_types_proto_rawDescGZIP(), []int{3}
 }
 
-// Whether a write counts nodes that stand in for replicas that are away.
+// Whether fallback nodes count toward the consistency level of a write.
 type Handoff int32
 
 const (
-	// The default of the bucket.
+	// Uses `Bucket.default_handoff`.
 	Handoff_HANDOFF_UNSPECIFIED Handoff = 0
-	// Only replicas count: what a reader at QUORUM relies on.
+	// Only replicas count. Reads at `QUORUM` rely on this to see the write.
 	Handoff_HANDOFF_STRICT Handoff = 1
-	// A hint that another node has stored durably counts as the replica it was meant for (Dynamo calls
-	// it a sloppy quorum). Writes stay possible while most replicas are away; readers at QUORUM may miss
-	// them until the hints are handed over.
+	// A hint that a fallback node has stored durably counts in place of the unavailable replica. This is known as a
+	// sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss them until the hints
+	// are replayed.
 	Handoff_HANDOFF_SLOPPY Handoff = 2
 )
 
@@ -350,78 +351,86 @@ func (Handoff) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_types_proto_rawDescGZIP(), []int{4}
 }
 
-// Why a call failed. The gRPC code says what class of failure it is, the reason says which one.
-// Where another attempt of the same write may have been applied (the client's gRPC library sent it
-// again by itself), what is said to be NOT_APPLIED here is UNKNOWN, and the code ABORTED.
+// The specific cause of a failure. The gRPC status code gives only the class of the failure.
+//
+// If the client's gRPC library retried a write automatically, an earlier attempt may have been applied. A failure that
+// would otherwise have the outcome `NOT_APPLIED` then has the outcome `UNKNOWN` and the code `ABORTED`.
 type ErrorReason int32
 
 const (
-	// Unknown, or of a later version of the server: go by the gRPC code.
+	// The reason is unknown or was added in a later server release. Use the gRPC status code instead.
 	ErrorReason_ERROR_REASON_UNSPECIFIED ErrorReason = 0
-	// UNAVAILABLE. Too few replicas are up for the level. Known before anything was sent: nothing was
-	// written. See ErrorDetail.required and ErrorDetail.alive.
+	// Too few replicas are up to meet the consistency level. The request was not sent to any replica, so nothing was
+	// written. See `ErrorDetail.required` and `ErrorDetail.alive`. Code: `UNAVAILABLE`.
 	ErrorReason_ERROR_REASON_NOT_ENOUGH_REPLICAS ErrorReason = 1
-	// DEADLINE_EXCEEDED. The replicas were asked, and too few answered in time. A write may have
-	// happened. See ErrorDetail.required and ErrorDetail.answered.
+	// Too few replicas responded before the deadline. A write may have been applied. See `ErrorDetail.required` and
+	// `ErrorDetail.answered`. Code: `DEADLINE_EXCEEDED`.
 	ErrorReason_ERROR_REASON_QUORUM_TIMEOUT ErrorReason = 2
-	// ABORTED. So many replicas failed that the level cannot be met any more. A write may have
-	// happened. See ErrorDetail.failures.
+	// So many replicas failed that the consistency level can't be met. A write may have been applied. See
+	// `ErrorDetail.failures`. Code: `ABORTED`.
 	ErrorReason_ERROR_REASON_REPLICA_FAILURE ErrorReason = 3
-	// UNAVAILABLE. No replica that answered knows ReadOptions.min_context, or too few answered to know all that an Update has to see first.
+	// None of the responding replicas has the state that `ReadOptions.min_context` requires, or too few replicas
+	// responded to an update that must read the current state first. Code: `UNAVAILABLE`.
 	ErrorReason_ERROR_REASON_CONTEXT_NOT_REACHED ErrorReason = 4
-	// INVALID_ARGUMENT. A context is damaged, too long, or of another key or another cluster.
+	// A context is corrupt, is too long, or belongs to another key or cluster. Code: `INVALID_ARGUMENT`.
 	ErrorReason_ERROR_REASON_CONTEXT_INVALID ErrorReason = 5
-	// FAILED_PRECONDITION. The key holds several versions and the caller asked for one
-	// (CONFLICT_MODE_FAIL, Touch), or holds one that the context of a Touch does not cover. See
-	// ErrorDetail.context.
+	// The key has siblings but the request requires a single version (`CONFLICT_MODE_FAIL` or `Touch`), or the key has a
+	// version that the context of a touch doesn't cover. See `ErrorDetail.context`. Code: `FAILED_PRECONDITION`.
 	ErrorReason_ERROR_REASON_CONFLICT ErrorReason = 6
-	// FAILED_PRECONDITION. The write would add a version to a key that holds Bucket.max_siblings
-	// already. Read, merge, and put with the context of ErrorDetail.context: that is never refused.
+	// The write would add a sibling to a key that already has `Bucket.max_siblings` siblings. Read the key, merge the
+	// siblings, and write the result with `ErrorDetail.context`. The sibling limit never rejects such a write. Code:
+	// `FAILED_PRECONDITION`.
 	ErrorReason_ERROR_REASON_TOO_MANY_SIBLINGS ErrorReason = 7
-	// FAILED_PRECONDITION. A Put to a key whose value merges by itself, or an Update of a key that holds a plain value. Delete the key first.
-	// See ErrorDetail.context.
+	// A put targeted a CRDT, or an update targeted a plain value. Delete the key first. See `ErrorDetail.context`. Code:
+	// `FAILED_PRECONDITION`.
 	ErrorReason_ERROR_REASON_TYPE_MISMATCH ErrorReason = 8
-	// INVALID_ARGUMENT. WriteOptions.request_id was used before for a write with another body.
+	// `WriteOptions.request_id` was already used for a different write. Code: `INVALID_ARGUMENT`.
 	ErrorReason_ERROR_REASON_REQUEST_ID_REUSED ErrorReason = 9
-	// INVALID_ARGUMENT. Something exceeds its limit, which ErrorDetail.field names.
-	// RESOURCE_EXHAUSTED if it is the stored record, with all siblings, that would exceed 8 MiB, or if a value that merges by itself would have
+	// The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. The code is
+	// `RESOURCE_EXHAUSTED` instead if the stored record with all its siblings would exceed 8 MiB, or if a CRDT would have
 	// more members and fields than the configuration allows.
 	ErrorReason_ERROR_REASON_TOO_LARGE ErrorReason = 10
-	// RESOURCE_EXHAUSTED. The node has as much work as it accepts. Wait ErrorDetail.retry_after.
+	// The node can't accept more work. Wait for `ErrorDetail.retry_after` before you retry. Code: `RESOURCE_EXHAUSTED`.
 	ErrorReason_ERROR_REASON_NODE_OVERLOADED ErrorReason = 13
-	// RESOURCE_EXHAUSTED if nothing was written, else ABORTED. The node's disk is full; it accepts no
-	// writes.
+	// The node rejects writes because its disk is full. Code: `RESOURCE_EXHAUSTED` if nothing was written, and `ABORTED`
+	// otherwise.
 	ErrorReason_ERROR_REASON_DISK_FULL ErrorReason = 14
-	// ABORTED. Another node took the lead of a linearizable key while the write was under way. The write may have happened.
+	// The leader of a linearizable key changed while the write was in flight. The write may have been applied. Code:
+	// `ABORTED`.
 	ErrorReason_ERROR_REASON_CONTENTION ErrorReason = 15
-	// FAILED_PRECONDITION. BLIND_WRITE_REJECT, and the key holds a value. See ErrorDetail.context.
+	// The write used `BLIND_WRITE_REJECT`, and the key has a value. See `ErrorDetail.context`. Code:
+	// `FAILED_PRECONDITION`.
 	ErrorReason_ERROR_REASON_KEY_EXISTS ErrorReason = 20
-	// INVALID_ARGUMENT. Any other argument that is not allowed; ErrorDetail.field names it.
+	// The field named in `ErrorDetail.field` is invalid, and no more specific reason applies. Code: `INVALID_ARGUMENT`.
 	ErrorReason_ERROR_REASON_INVALID_REQUEST ErrorReason = 21
-	// NOT_FOUND. The cluster's configuration has no bucket of this name.
+	// The bucket doesn't exist. Code: `NOT_FOUND`.
 	ErrorReason_ERROR_REASON_BUCKET_UNKNOWN ErrorReason = 22
-	// UNAVAILABLE. The node is shutting down and takes no new calls. Ask another node.
+	// The node is shutting down and doesn't accept new calls. Use another node. Code: `UNAVAILABLE`.
 	ErrorReason_ERROR_REASON_NODE_DRAINING ErrorReason = 23
-	// UNAVAILABLE if nothing was written, else ABORTED. A disk operation failed, or what is stored is
-	// damaged.
+	// A disk operation failed, or the stored record is corrupt. Code: `UNAVAILABLE` if nothing was written, and `ABORTED`
+	// otherwise.
 	ErrorReason_ERROR_REASON_STORAGE_FAILED ErrorReason = 24
-	// ABORTED. The header `grpc-previous-rpc-attempts` says that the client's gRPC library sent this
-	// write again by itself, and it has no request_id. This attempt was not carried out; the one before
-	// it may have been.
+	// The `grpc-previous-rpc-attempts` header shows that the client's gRPC library automatically retried a write that has
+	// no request ID. This attempt was not executed, but an earlier one may have been applied. Code: `ABORTED`.
 	ErrorReason_ERROR_REASON_RETRY_UNSAFE ErrorReason = 25
-	// NOT_FOUND. The node remembers no operation of this id: it never had one, has forgotten it, or has been started again since.
+	// The node has no long-running operation with this ID. The operation never existed, is too old, or started before the
+	// node restarted. Code: `NOT_FOUND`.
 	ErrorReason_ERROR_REASON_OPERATION_UNKNOWN ErrorReason = 26
-	// FAILED_PRECONDITION. An operation of this kind runs on the node already, and only one may. Wait for it, or cancel it.
+	// The node is already running an operation of this kind, and allows only one at a time. Wait for that operation or
+	// cancel it. Code: `FAILED_PRECONDITION`.
 	ErrorReason_ERROR_REASON_OPERATION_RUNNING ErrorReason = 27
-	// FAILED_PRECONDITION. Not every member of the cluster can store this yet: some are down, or have an earlier release. The message names them.
+	// Some members can't store this kind of data yet, because they are down or run an earlier release. The error message
+	// lists them. Code: `FAILED_PRECONDITION`.
 	ErrorReason_ERROR_REASON_NOT_READY ErrorReason = 28
-	// INVALID_ARGUMENT. A resume token is damaged, or belongs to a request for something else or to another cluster. Begin again without one.
+	// A resume token is corrupt, or belongs to a different request or cluster. Start again without a token. Code:
+	// `INVALID_ARGUMENT`.
 	ErrorReason_ERROR_REASON_RESUME_INVALID ErrorReason = 29
-	// ABORTED. A retried write to a linearizable key does nothing now. The key was written since, and nobody remembers whether an earlier
-	// attempt was part of that. Read the key.
+	// A retried write to a linearizable key was not executed. The key has been written since, and Kindred can no longer
+	// tell whether an earlier attempt was applied. Read the key to find its state. Code: `ABORTED`.
 	ErrorReason_ERROR_REASON_REQUEST_FORGOTTEN ErrorReason = 30
-	// FAILED_PRECONDITION. The counter does not know RunningTotal.writer_id: the key was deleted, or more clients count than it remembers. This
-	// attempt did nothing. ABORTED for a retry, because an earlier attempt may have counted before. Ask for a new writer_id.
+	// The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
+	// than it can remember. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`, or
+	// `ABORTED` for a retry, because an earlier attempt may have been counted.
 	ErrorReason_ERROR_REASON_WRITER_EXPIRED ErrorReason = 31
 )
 
@@ -512,16 +521,16 @@ func (ErrorReason) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_types_proto_rawDescGZIP(), []int{5}
 }
 
-// What a failed call means for the write it asked for.
+// Whether a failed write was applied.
 type WriteOutcome int32
 
 const (
 	// The call was not a write.
 	WriteOutcome_WRITE_OUTCOME_UNSPECIFIED WriteOutcome = 0
-	// The write did not happen and will never become visible.
+	// The write was not applied and will never become visible.
 	WriteOutcome_WRITE_OUTCOME_NOT_APPLIED WriteOutcome = 1
-	// Some replica may hold the write, and repair may make it visible later. Ask GetWriteOutcome, or
-	// send it again with the same request id.
+	// A replica may have stored the write, and repair may make it visible later. Call `GetWriteOutcome`, or retry with
+	// the same request ID.
 	WriteOutcome_WRITE_OUTCOME_UNKNOWN WriteOutcome = 2
 )
 
@@ -566,19 +575,22 @@ func (WriteOutcome) EnumDescriptor() ([]byte, []int) {
 	return file_kindred_v1_types_proto_rawDescGZIP(), []int{6}
 }
 
-// Names one record: a key inside a bucket, or a key inside a group inside a bucket.
+// The address of one record: a key in a bucket, or a key in a key group in a bucket.
 type Key struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The bucket: 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. Empty means the bucket "default".
-	// A bucket that the cluster's configuration does not name: NOT_FOUND + BUCKET_UNKNOWN.
+	// The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
+	// with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
 	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
-	// The key inside the bucket: 1 to 1,024 bytes, any content, compared byte by byte. Empty if the key has a group.
+	// The key within the bucket: 1 to 1,024 arbitrary bytes, compared byte by byte. It must be empty if `group` is set.
 	Key []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// Keys of one group live on the same replicas, in the order of their bytes: 1 to 255 bytes. Unset or empty: no group. The first write to a
-	// group needs all members on a release that knows groups (FAILED_PRECONDITION + NOT_READY), and then there is no way back to an earlier one.
+	// The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+	// unset or empty, the key has no group.
+	//
+	// The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
+	// supports groups. After that write, you can't downgrade to an earlier release.
 	Group []byte `protobuf:"bytes,3,opt,name=group,proto3,oneof" json:"group,omitempty"`
-	// The key inside the group: 1 byte at least, and together with `group` at most 1,023. Set if and only if `group` is. The same `group_key`
-	// in another group is another record.
+	// The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
+	// bytes together with `group`. The same `group_key` in another group is a different record.
 	GroupKey      []byte `protobuf:"bytes,4,opt,name=group_key,json=groupKey,proto3,oneof" json:"group_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -642,19 +654,20 @@ func (x *Key) GetGroupKey() []byte {
 	return nil
 }
 
-// Some keys of one bucket: all that meet every bound that is set.
+// A set of keys in one bucket. A key is in the range if it satisfies every bound that is set.
 type KeyRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The bucket. Empty: "default".
+	// The name of the bucket. Default: the bucket `default`.
 	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
-	// Only the keys of this group, and the bounds below are about Key.group_key: at most 255 bytes. Set and empty: only keys without a group. Unset:
-	// all keys of the bucket, but with any bound below only those without a group.
+	// Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
+	// `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
+	// has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
 	Group []byte `protobuf:"bytes,2,opt,name=group,proto3,oneof" json:"group,omitempty"`
-	// Only keys that begin with these bytes: at most 1,024. Default: empty, all.
+	// Limits the range to keys with this prefix, at most 1,024 bytes. Default: empty, which matches all keys.
 	Prefix []byte `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// Only this key and those after it, byte by byte: at most 1,024 bytes. Default: empty, from the first.
+	// The inclusive lower bound in byte order, at most 1,024 bytes. Default: empty, which means no lower bound.
 	Start []byte `protobuf:"bytes,4,opt,name=start,proto3" json:"start,omitempty"`
-	// Only keys before this one: at most 1,024 bytes. Default: empty, to the last.
+	// The exclusive upper bound in byte order, at most 1,024 bytes. Default: empty, which means no upper bound.
 	End           []byte `protobuf:"bytes,5,opt,name=end,proto3" json:"end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -725,17 +738,17 @@ func (x *KeyRange) GetEnd() []byte {
 	return nil
 }
 
-// What a client stores under a key.
+// The data that a client stores under a key.
 type Value struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The content, any bytes, empty allowed; at most Bucket.max_value_bytes (1 MiB unless the bucket
-	// says less). Longer: INVALID_ARGUMENT + TOO_LARGE.
+	// The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
+	// bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
 	Data []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	// What the content is, for example "application/json". Kept and returned, never interpreted.
-	// At most 255 bytes of UTF-8; counts toward the limit of `metadata`. Default: empty.
+	// The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
+	// It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
 	ContentType string `protobuf:"bytes,2,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	// Small facts about the value, kept and returned, never interpreted. Names, values and
-	// `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+	// Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+	// `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
 	Metadata      map[string]string `protobuf:"bytes,3,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -792,15 +805,16 @@ func (x *Value) GetMetadata() map[string]string {
 	return nil
 }
 
-// The name of one write, given by the replica that coordinated it. Never used for another write.
+// The unique identifier of one write, assigned by the coordinating replica. A dot is never reused.
 type Dot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The random id of the replica's data store: 1 to 2^53 - 1. A store that was emptied, restored or
-	// replaced gets a new id.
+	// The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
+	// ID.
 	Replica uint64 `protobuf:"fixed64,1,opt,name=replica,proto3" json:"replica,omitempty"`
-	// Renewed whenever the replica cannot prove that it remembers what it wrote under this key.
+	// The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
+	// writes to this key.
 	Epoch uint32 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Counts the writes of one (key, replica, epoch) without gaps, from 1.
+	// The sequence number of the write for this key, replica and epoch. It starts at 1 and has no gaps.
 	Counter       uint64 `protobuf:"varint,3,opt,name=counter,proto3" json:"counter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -857,15 +871,14 @@ func (x *Dot) GetCounter() uint64 {
 	return 0
 }
 
-// Which writes somebody has seen: a set of dots without gaps.
+// A summary of the writes that have been seen, as a set of dots without gaps.
 //
-// Clock a descends clock b if and only if every entry of b is covered by an entry of a. A version
-// has superseded another if its clock covers the other's dot; two versions are concurrent if neither
-// clock covers the dot of the other.
+// Clock A descends from clock B if and only if every entry of B is covered by an entry of A. A version replaces another
+// version if its clock covers the other's dot. Two versions are concurrent if neither clock covers the other's dot.
 type VectorClock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-	// the counters 1 to n.
+	// The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+	// counters 1 to n.
 	Entries       []*Dot `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -908,10 +921,10 @@ func (x *VectorClock) GetEntries() []*Dot {
 	return nil
 }
 
-// One of the concurrent versions ("siblings") of a key.
+// One version of a key. Concurrent versions are called siblings.
 type Version struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What the write said.
+	// The content of the version.
 	//
 	// Types that are valid to be assigned to Body:
 	//
@@ -919,16 +932,17 @@ type Version struct {
 	//	*Version_Deleted
 	//	*Version_Merged
 	Body isVersion_Body `protobuf_oneof:"body"`
-	// The name of the write that made this version.
+	// The dot of the write that created this version.
 	Dot *Dot `protobuf:"bytes,3,opt,name=dot,proto3" json:"dot,omitempty"`
-	// What the writer had seen: its context, without this write. Version x came before y if and only if
-	// y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+	// The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+	// only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
 	Clock *VectorClock `protobuf:"bytes,4,opt,name=clock,proto3" json:"clock,omitempty"`
-	// When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-	// For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+	// When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+	// precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+	// order of two versions.
 	WrittenAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=written_at,json=writtenAt,proto3" json:"written_at,omitempty"`
-	// When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-	// never.
+	// The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+	// expires.
 	ExpireTime    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1031,18 +1045,19 @@ type isVersion_Body interface {
 }
 
 type Version_Value struct {
-	// The value that was put.
+	// A value that was stored with `Put`.
 	Value *Value `protobuf:"bytes,1,opt,name=value,proto3,oneof"`
 }
 
 type Version_Deleted struct {
-	// The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-	// other; it is not dropped in silence: Get shows it beside the values that survived it.
+	// A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+	// returns it along with the surviving values.
 	Deleted *Deletion `protobuf:"bytes,2,opt,name=deleted,proto3,oneof"`
 }
 
 type Version_Merged struct {
-	// What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+	// A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+	// that version has no `dot` or `clock`.
 	Merged *MergedValue `protobuf:"bytes,7,opt,name=merged,proto3,oneof"`
 }
 
@@ -1052,7 +1067,7 @@ func (*Version_Deleted) isVersion_Body() {}
 
 func (*Version_Merged) isVersion_Body() {}
 
-// Marks a version as a delete. Has no content: a delete carries nothing but its dot and clock.
+// Marks a version as a deletion. The message is empty, because a deletion has only a dot and a clock.
 type Deletion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1089,27 +1104,27 @@ func (*Deletion) Descriptor() ([]byte, []int) {
 	return file_kindred_v1_types_proto_rawDescGZIP(), []int{6}
 }
 
-// A value that merges by itself, under the names that its types have in Change. Usually one is set. There are several where changes of
-// several types were made under one name.
+// The value of a CRDT. Each type appears under the name that it has in `Change`. Usually one field is set, but several
+// are set if changes of different types were made to the same path.
 type MergedValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The fields below this one, by name.
+	// The nested fields of a map, by name.
 	Fields map[string]*MergedValue `protobuf:"bytes,1,rep,name=fields,proto3" json:"fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// A counter: what was added, less what was subtracted. -2^63 to 2^63 - 1, and stays at these limits.
+	// A counter: the sum of all increments and decrements. It saturates at -2^63 and 2^63 - 1.
 	Count *int64 `protobuf:"zigzag64,2,opt,name=count,proto3,oneof" json:"count,omitempty"`
-	// A counter that only counts up. At most 2^63 - 1.
+	// A grow-only counter, at most 2^63 - 1.
 	CountUp *uint64 `protobuf:"varint,3,opt,name=count_up,json=countUp,proto3,oneof" json:"count_up,omitempty"`
-	// A maximum: the largest number that anybody gave.
+	// A maximum: the largest number that any client has written.
 	AtLeast *int64 `protobuf:"zigzag64,4,opt,name=at_least,json=atLeast,proto3,oneof" json:"at_least,omitempty"`
-	// A minimum: the smallest number that anybody gave.
+	// A minimum: the smallest number that any client has written.
 	AtMost *int64 `protobuf:"zigzag64,5,opt,name=at_most,json=atMost,proto3,oneof" json:"at_most,omitempty"`
 	// A flag.
 	Flag *bool `protobuf:"varint,6,opt,name=flag,proto3,oneof" json:"flag,omitempty"`
-	// A register: the value that was assigned last.
+	// A register: the most recently assigned value.
 	Assign *Value `protobuf:"bytes,7,opt,name=assign,proto3" json:"assign,omitempty"`
-	// A set, whose members can be added and removed again.
+	// A set whose members can be added and removed any number of times.
 	Set *Members `protobuf:"bytes,9,opt,name=set,proto3" json:"set,omitempty"`
-	// A set to which a removed member never returns.
+	// A set in which a removed member can never be added again.
 	OnceSet       *Members `protobuf:"bytes,11,opt,name=once_set,json=onceSet,proto3" json:"once_set,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1208,10 +1223,10 @@ func (x *MergedValue) GetOnceSet() *Members {
 	return nil
 }
 
-// What is in a set.
+// The contents of a set.
 type Members struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Each of them once, sorted by their bytes.
+	// The distinct members, in byte order.
 	Members       [][]byte `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1254,29 +1269,29 @@ func (x *Members) GetMembers() [][]byte {
 	return nil
 }
 
-// How a read is carried out. Every field may be left out; unset means the defaults of the bucket.
+// Options for a read. All fields are optional, and unset fields use the bucket's defaults.
 type ReadOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many replicas must answer. "Absent" needs as many answers as "found". Unset:
-	// Bucket.default_read.
+	// How many replicas must respond. Reporting a key as absent takes as many responses as returning a value. Default:
+	// `Bucket.default_read`.
 	//
 	// Types that are valid to be assigned to Strength:
 	//
 	//	*ReadOptions_Consistency
 	//	*ReadOptions_Replicas
 	Strength isReadOptions_Strength `protobuf_oneof:"strength"`
-	// A context of this key from an earlier answer (at most 4 KiB): the answer must causally include
-	// it. This gives read-your-writes and monotonic reads at any level, without clocks. The server
-	// asks more replicas until it holds that state, or fails with UNAVAILABLE + CONTEXT_NOT_REACHED;
-	// it never answers an older state. Default: empty, no such demand.
+	// A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
+	// covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
+	// The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
+	// never returns an older state. Default: empty, which sets no requirement.
 	MinContext []byte `protobuf:"bytes,3,opt,name=min_context,json=minContext,proto3" json:"min_context,omitempty"`
-	// What to do when the key holds several versions. Default: RETURN_ALL.
+	// What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`.
 	OnConflict ConflictMode `protobuf:"varint,4,opt,name=on_conflict,json=onConflict,proto3,enum=kindred.v1.ConflictMode" json:"on_conflict,omitempty"`
-	// Leave Value.data out of the answer: only versions, context and report. Default: false.
+	// Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false.
 	OmitData bool `protobuf:"varint,5,opt,name=omit_data,json=omitData,proto3" json:"omit_data,omitempty"`
-	// Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-	// time; at most 9, none stronger than the one before. The level that was used is in
-	// ReadReport.achieved. Default: empty, never weaken.
+	// Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+	// levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+	// Default: empty, which never weakens the level.
 	Fallback      []ConsistencyLevel `protobuf:"varint,6,rep,packed,name=fallback,proto3,enum=kindred.v1.ConsistencyLevel" json:"fallback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1370,12 +1385,13 @@ type isReadOptions_Strength interface {
 }
 
 type ReadOptions_Consistency struct {
-	// A named level. UNSPECIFIED: Bucket.default_read.
+	// A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
 	Consistency ConsistencyLevel `protobuf:"varint,1,opt,name=consistency,proto3,enum=kindred.v1.ConsistencyLevel,oneof"`
 }
 
 type ReadOptions_Replicas struct {
-	// An explicit number R of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+	// An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+	// (`INVALID_REQUEST`).
 	Replicas uint32 `protobuf:"varint,2,opt,name=replicas,proto3,oneof"`
 }
 
@@ -1383,29 +1399,30 @@ func (*ReadOptions_Consistency) isReadOptions_Strength() {}
 
 func (*ReadOptions_Replicas) isReadOptions_Strength() {}
 
-// How a write is carried out. Every field may be left out; unset means the defaults of the bucket.
+// Options for a write. All fields are optional, and unset fields use the bucket's defaults.
 type WriteOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many replicas must acknowledge. Every write goes to all N in any case. Unset:
-	// Bucket.default_write.
+	// How many replicas must acknowledge the write. The write is always sent to all N replicas. Default:
+	// `Bucket.default_write`.
 	//
 	// Types that are valid to be assigned to Strength:
 	//
 	//	*WriteOptions_Consistency
 	//	*WriteOptions_Replicas
 	Strength isWriteOptions_Strength `protobuf_oneof:"strength"`
-	// Whether nodes that stand in for absent replicas count. Default: Bucket.default_handoff.
+	// Whether fallback nodes count toward the consistency level. Default: `Bucket.default_handoff`.
 	Handoff Handoff `protobuf:"varint,3,opt,name=handoff,proto3,enum=kindred.v1.Handoff" json:"handoff,omitempty"`
-	// When an acknowledgement counts. Default: Bucket.default_durability.
+	// How durably the replicas must store the write. Default: `Bucket.default_durability`.
 	Durability Durability `protobuf:"varint,4,opt,name=durability,proto3,enum=kindred.v1.Durability" json:"durability,omitempty"`
-	// Exactly 16 bytes, random, chosen by the client: the same for every retry of one logical write. A
-	// write with a request id counts once, however often and through whichever nodes it is sent, for
-	// as long as the version it made is held (and a short while after). The same id with another body:
-	// INVALID_ARGUMENT + REQUEST_ID_REUSED. Default: empty, and a retry may count twice.
+	// A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
+	// counts only once, no matter how often or through which nodes you send it, for as long as the version that it
+	// created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
+	// (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
 	RequestId []byte `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Says that this write may have been sent before, with the same request_id. Updates need it (see UpdateRequest.options), and all writes to
-	// linearizable buckets: they remember the last 32 requests of a key, and say so when an older one can no longer be told from a new one
-	// (REQUEST_FORGOTTEN). Default: false.
+	// Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
+	// update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
+	// 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
+	// (`REQUEST_FORGOTTEN`). Default: false.
 	Retry         *bool `protobuf:"varint,7,opt,name=retry,proto3,oneof" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1499,12 +1516,13 @@ type isWriteOptions_Strength interface {
 }
 
 type WriteOptions_Consistency struct {
-	// A named level. UNSPECIFIED: Bucket.default_write.
+	// A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
 	Consistency ConsistencyLevel `protobuf:"varint,1,opt,name=consistency,proto3,enum=kindred.v1.ConsistencyLevel,oneof"`
 }
 
 type WriteOptions_Replicas struct {
-	// An explicit number W of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+	// An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+	// (`INVALID_REQUEST`).
 	Replicas uint32 `protobuf:"varint,2,opt,name=replicas,proto3,oneof"`
 }
 
@@ -1512,23 +1530,23 @@ func (*WriteOptions_Consistency) isWriteOptions_Strength() {}
 
 func (*WriteOptions_Replicas) isWriteOptions_Strength() {}
 
-// How a read came to its answer.
+// Details of how a read was served.
 type ReadReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The level that was met: the one requested or the bucket's default, or one of
-	// ReadOptions.fallback. UNSPECIFIED if an explicit number of replicas was requested.
+	// The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
+	// is unspecified if the request gave an explicit number of replicas.
 	Achieved ConsistencyLevel `protobuf:"varint,1,opt,name=achieved,proto3,enum=kindred.v1.ConsistencyLevel" json:"achieved,omitempty"`
-	// How many replicas were asked.
+	// The number of replicas that were queried.
 	ReplicasAsked uint32 `protobuf:"varint,2,opt,name=replicas_asked,json=replicasAsked,proto3" json:"replicas_asked,omitempty"`
-	// How many of these had answered when the client was answered.
+	// The number of replicas that had responded when the coordinator returned the result.
 	ReplicasAnswered uint32 `protobuf:"varint,3,opt,name=replicas_answered,json=replicasAnswered,proto3" json:"replicas_answered,omitempty"`
-	// How many of these held the state that was answered already.
+	// The number of responding replicas that already had the returned state.
 	ReplicasAgreed uint32 `protobuf:"varint,4,opt,name=replicas_agreed,json=replicasAgreed,proto3" json:"replicas_agreed,omitempty"`
-	// Whether replicas that were behind are being, or have been, brought up to date.
+	// Whether the read started or completed a read repair of stale replicas.
 	RepairStarted bool `protobuf:"varint,5,opt,name=repair_started,json=repairStarted,proto3" json:"repair_started,omitempty"`
-	// The id of the node that coordinated the read.
+	// The ID of the node that coordinated the read.
 	Coordinator string `protobuf:"bytes,6,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
-	// The version of the cluster layout that decided which replicas were asked.
+	// The map version that determined which replicas were queried.
 	TopologyEpoch uint64 `protobuf:"varint,7,opt,name=topology_epoch,json=topologyEpoch,proto3" json:"topology_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1613,24 +1631,25 @@ func (x *ReadReport) GetTopologyEpoch() uint64 {
 	return 0
 }
 
-// How far a write had come when the client was answered. It goes on to all N replicas afterwards.
+// How far a write had been replicated when the server responded. Replication to all N replicas continues afterward.
 type WriteReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The level that was met: the one requested or the bucket's default. UNSPECIFIED if an explicit
-	// number of replicas was requested.
+	// The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
+	// gave an explicit number of replicas.
 	Achieved ConsistencyLevel `protobuf:"varint,1,opt,name=achieved,proto3,enum=kindred.v1.ConsistencyLevel" json:"achieved,omitempty"`
-	// How many replicas of the key had acknowledged.
+	// The number of replicas that had acknowledged the write.
 	Acked uint32 `protobuf:"varint,2,opt,name=acked,proto3" json:"acked,omitempty"`
-	// How many hints were stored durably for replicas that are away. They count at ANY and with
-	// HANDOFF_SLOPPY only.
+	// The number of hints that were stored durably for unavailable replicas. Hints count toward the consistency level
+	// only at `ANY` or with `HANDOFF_SLOPPY`.
 	Hinted uint32 `protobuf:"varint,3,opt,name=hinted,proto3" json:"hinted,omitempty"`
-	// How many of `acked` came after an fsync.
+	// The number of acknowledging replicas that had flushed the write to disk with fsync.
 	Synced uint32 `protobuf:"varint,4,opt,name=synced,proto3" json:"synced,omitempty"`
-	// The request id was known already: this is the answer of the earlier write, nothing new was made.
+	// Whether the server recognized the request ID. If so, the response describes the earlier write, and no new version
+	// was created.
 	Replayed bool `protobuf:"varint,5,opt,name=replayed,proto3" json:"replayed,omitempty"`
-	// The id of the node that coordinated the write.
+	// The ID of the node that coordinated the write.
 	Coordinator string `protobuf:"bytes,6,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
-	// The version of the cluster layout that decided which replicas were written.
+	// The map version that determined which replicas were written.
 	TopologyEpoch uint64 `protobuf:"varint,7,opt,name=topology_epoch,json=topologyEpoch,proto3" json:"topology_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1715,36 +1734,36 @@ func (x *WriteReport) GetTopologyEpoch() uint64 {
 	return 0
 }
 
-// What is known about a failure. Packed into google.rpc.Status.details (trailer
-// `grpc-status-details-bin`) of every call that fails, and into ItemStatus.detail.
+// Structured information about a failure. A failed call carries it in `google.rpc.Status.details`, in the
+// `grpc-status-details-bin` trailer. A failed item of a batch or a pipeline carries it in `ItemStatus.detail`.
 type ErrorDetail struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why the call failed.
+	// The cause of the failure.
 	Reason ErrorReason `protobuf:"varint,1,opt,name=reason,proto3,enum=kindred.v1.ErrorReason" json:"reason,omitempty"`
-	// What became of the write. UNSPECIFIED for reads.
+	// Whether the write was applied. It is unspecified for reads.
 	WriteOutcome WriteOutcome `protobuf:"varint,2,opt,name=write_outcome,json=writeOutcome,proto3,enum=kindred.v1.WriteOutcome" json:"write_outcome,omitempty"`
-	// Whether the same message may be sent again without a second effect: always for reads and for
-	// writes that were not applied; for writes of unknown outcome only if they have a request_id.
+	// Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
+	// were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
 	SafeToRetry bool `protobuf:"varint,3,opt,name=safe_to_retry,json=safeToRetry,proto3" json:"safe_to_retry,omitempty"`
-	// How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-	// trying again at once is in order, or of no use.
+	// How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+	// either you can retry immediately or retrying won't help.
 	RetryAfter *durationpb.Duration `protobuf:"bytes,4,opt,name=retry_after,json=retryAfter,proto3" json:"retry_after,omitempty"`
-	// How many replicas the level needs. 0: does not apply.
+	// The number of replicas that the consistency level requires, or 0 if not applicable.
 	Required uint32 `protobuf:"varint,5,opt,name=required,proto3" json:"required,omitempty"`
-	// How many replicas of the key were up, as the coordinator saw it.
+	// The number of the key's replicas that the coordinator considered up.
 	Alive uint32 `protobuf:"varint,6,opt,name=alive,proto3" json:"alive,omitempty"`
-	// How many replicas had answered (reads) or acknowledged (writes).
+	// The number of replicas that had responded to the read or acknowledged the write.
 	Answered uint32 `protobuf:"varint,7,opt,name=answered,proto3" json:"answered,omitempty"`
-	// The replicas that failed, and why; at most one entry for each replica.
+	// The replicas that failed, with at most one entry for each replica.
 	Failures []*ReplicaFailure `protobuf:"bytes,8,rep,name=failures,proto3" json:"failures,omitempty"`
-	// The version of the cluster layout the coordinator used. 0: does not apply.
+	// The map version that the coordinator used, or 0 if not applicable.
 	TopologyEpoch uint64 `protobuf:"varint,9,opt,name=topology_epoch,json=topologyEpoch,proto3" json:"topology_epoch,omitempty"`
-	// With TOO_MANY_SIBLINGS, CONFLICT and KEY_EXISTS: the context of what is stored, so that the
-	// client can resolve with a Put without another read. Else empty.
+	// The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
+	// It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
 	Context []byte `protobuf:"bytes,10,opt,name=context,proto3" json:"context,omitempty"`
-	// With INVALID_ARGUMENT, and RESOURCE_EXHAUSTED for a limit: the path of the field that was not
-	// accepted, for example "key.key" or "mutations[3].put.value.data". With PERMISSION_DENIED: the
-	// permission that the caller lacks, for example "write:carts". Else empty.
+	// With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
+	// `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
+	// `write:carts`. Otherwise it is empty.
 	Field         string `protobuf:"bytes,11,opt,name=field,proto3" json:"field,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1857,13 +1876,13 @@ func (x *ErrorDetail) GetField() string {
 	return ""
 }
 
-// One replica that did not do its part.
+// The failure of one replica during a request.
 type ReplicaFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of the node.
+	// The ID of the node.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Why: QUORUM_TIMEOUT (no answer in time), NODE_OVERLOADED, STORAGE_FAILED, DISK_FULL, or
-	// REPLICA_FAILURE for everything else.
+	// The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
+	// `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
 	Reason        ErrorReason `protobuf:"varint,2,opt,name=reason,proto3,enum=kindred.v1.ErrorReason" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1913,15 +1932,15 @@ func (x *ReplicaFailure) GetReason() ErrorReason {
 	return ErrorReason_ERROR_REASON_UNSPECIFIED
 }
 
-// The result of one item of a batch or a pipeline: what google.rpc.Status says of a call, without
-// google.protobuf.Any, so that every language can read it.
+// The status of one item in a batch or a pipeline. It has the same information as `google.rpc.Status`, but doesn't use
+// `google.protobuf.Any`, so it is easy to read in every language.
 type ItemStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A google.rpc.Code, the same that a unary call would end with. 0: OK.
+	// The `google.rpc.Code` that the equivalent unary call would return. 0 means `OK`.
 	Code int32 `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
-	// The failure in one sentence, for people. Empty if OK.
+	// A one-sentence, human-readable description of the error. It is empty on success.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// The failure, for programs. Unset if OK.
+	// The machine-readable details of the error. It is unset on success.
 	Detail        *ErrorDetail `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

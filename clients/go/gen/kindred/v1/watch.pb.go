@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: kindred/v1/watch.proto
 
-// The client API of Kindred: following changes.
+// The client API of Kindred: watching keys for changes.
 
 package kindredv1
 
@@ -24,22 +24,24 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Asks for changes.
+// A request to watch for changes.
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What to watch. Required.
+	// The keys to watch. Required.
 	//
 	// Types that are valid to be assigned to Target:
 	//
 	//	*WatchRequest_Key
 	//	*WatchRequest_Range
 	Target isWatchRequest_Target `protobuf_oneof:"target"`
-	// Go on behind this: WatchResponse.resume_token of a watch of the same target, through any node. At most 16 KiB. Another one: INVALID_ARGUMENT.
-	// Default: from now on.
+	// The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
+	// target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
+	// time.
 	ResumeToken []byte `protobuf:"bytes,3,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
-	// Send all that the target holds first (with a token only if the watch cannot go on there), and again after every gap. Default: false.
+	// Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
+	// initial state is sent only if the watch can't continue from the token. Default: false.
 	IncludeCurrent bool `protobuf:"varint,4,opt,name=include_current,json=includeCurrent,proto3" json:"include_current,omitempty"`
-	// Leave out Value.data. Default: false.
+	// Whether to leave out `Value.data`. Default: false.
 	OmitData      bool `protobuf:"varint,5,opt,name=omit_data,json=omitData,proto3" json:"omit_data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -126,12 +128,13 @@ type isWatchRequest_Target interface {
 }
 
 type WatchRequest_Key struct {
-	// One key.
+	// Watches one key.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3,oneof"`
 }
 
 type WatchRequest_Range struct {
-	// All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+	// Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+	// time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
 	Range *KeyRange `protobuf:"bytes,2,opt,name=range,proto3,oneof"`
 }
 
@@ -139,22 +142,27 @@ func (*WatchRequest_Key) isWatchRequest_Target() {}
 
 func (*WatchRequest_Range) isWatchRequest_Target() {}
 
-// Some changes, or a sign of life.
+// A group of changes, or a heartbeat.
 type WatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+	// The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+	// are sent after 10 seconds without a message.
 	Changes []*KeyChange `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	// Changes before this message may be missing. With include_current all that exists follows, and what was not sent again until `synced` is gone.
-	// Without it, read the target once `synced` has come.
+	// Whether changes before this message may have been missed. With `include_current`, the server then resends all
+	// existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
+	// wait for `synced` and then read the watched keys yourself.
 	Gap bool `protobuf:"varint,2,opt,name=gap,proto3" json:"gap,omitempty"`
-	// With include_current: all that the target held has been sent. Without it: whatever was written before the watch began, and is not sent, is shown
-	// by every read at QUORUM from now on. Comes once after the beginning, and after every gap.
+	// Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
+	// it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
+	// `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
 	Synced bool `protobuf:"varint,3,opt,name=synced,proto3" json:"synced,omitempty"`
-	// Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-	// replica is unreachable. Unset: not known yet.
+	// The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+	// preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+	// unset until the time is known.
 	CompleteUntil *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=complete_until,json=completeUntil,proto3" json:"complete_until,omitempty"`
-	// Goes on behind this message. Always set. It is good for as long as the replicas remember the changes since: see `watch` in the configuration.
-	// Then the watch begins with a gap.
+	// A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
+	// the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
+	// with a gap.
 	ResumeToken   []byte `protobuf:"bytes,5,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -225,15 +233,17 @@ func (x *WatchResponse) GetResumeToken() []byte {
 	return nil
 }
 
-// A key that has changed.
+// A change to one key.
 type KeyChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The key.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-	// may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+	// The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+	// deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+	// Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
 	State *GetResponse `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	// Sent because another replica is followed now: you may have had it, and newer ones.
+	// Whether this state was sent because the watch switched to another replica. You may already have received this state
+	// or a newer one.
 	Replayed      bool `protobuf:"varint,3,opt,name=replayed,proto3" json:"replayed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

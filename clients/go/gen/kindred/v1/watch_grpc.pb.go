@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: kindred/v1/watch.proto
 
-// The client API of Kindred: following changes.
+// The client API of Kindred: watching keys for changes.
 
 package kindredv1
 
@@ -28,10 +28,11 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Follows changes.
+// Streams changes to keys.
 type WatchServiceClient interface {
-	// Tells of changes until the client ends it. Every change is contained in a state that is sent, or a gap says that it may not be. The stream ends
-	// with UNAVAILABLE when the node shuts down: go on through another node with the last resume_token.
+	// Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
+	// the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
+	// Resume it through another node with the last resume token.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
 }
 
@@ -66,10 +67,11 @@ type WatchService_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 // All implementations must embed UnimplementedWatchServiceServer
 // for forward compatibility.
 //
-// Follows changes.
+// Streams changes to keys.
 type WatchServiceServer interface {
-	// Tells of changes until the client ends it. Every change is contained in a state that is sent, or a gap says that it may not be. The stream ends
-	// with UNAVAILABLE when the node shuts down: go on through another node with the last resume_token.
+	// Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
+	// the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
+	// Resume it through another node with the last resume token.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
 	mustEmbedUnimplementedWatchServiceServer()
 }
