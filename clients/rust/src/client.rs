@@ -335,8 +335,8 @@ impl Client {
     ///
     /// # async fn example(client: kindred_client::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let mut buckets = BucketServiceClient::new(client.transport().await?);
-    /// let answer = buckets.list_buckets(ListBucketsRequest::default()).await?;
-    /// println!("{} buckets", answer.into_inner().buckets.len());
+    /// let response = buckets.list_buckets(ListBucketsRequest::default()).await?;
+    /// println!("{} buckets", response.into_inner().buckets.len());
     /// # Ok(())
     /// # }
     /// ```

@@ -34,8 +34,8 @@ pub struct Placement {
     partition_bits: u32,
     replication: usize,
     nodes: Vec<proto::PlacementNode>,
-    /// Indexes into `nodes`. The replicas of partition p, in preference order, are `homes[p *
-    /// replication..][..replication]`.
+    /// Indexes into `nodes`. The replicas of partition p, in preference order, are
+    /// `homes[p * replication..][..replication]`.
     homes: Vec<u32>,
 }
 
