@@ -1,4 +1,4 @@
-# Run by run/generate from the root of the repository, which also fetches the two generators.
+# run/generate downloads the two generators and runs this template from the repository root.
 version: v2
 managed:
   enabled: true
@@ -11,5 +11,5 @@ plugins:
     out: clients/java/protocol/src/main/java
   - local: clients/java/.generators/protoc-gen-grpc-java
     out: clients/java/protocol/src/main/java
-    # No date in the generated files: the same schema gives the same bytes.
+    # Omit the date so that the generated files are reproducible.
     opt: "@generated=omit"

@@ -1,6 +1,6 @@
 <?xml version="1.0"?>
 <!DOCTYPE module PUBLIC "-//Checkstyle//DTD Checkstyle Configuration 1.3//EN" "https://checkstyle.org/dtds/configuration_1_3.dtd">
-<!-- What neither the compiler nor the formatter sees. -->
+<!-- Checks that the compiler and the formatter do not cover. -->
 <module name="Checker">
   <property name="severity" value="error"/>
   <module name="FileLength">
@@ -12,7 +12,7 @@
     </module>
     <module name="MissingJavadocMethod">
       <property name="scope" value="protected"/>
-      <!-- javadoc of JDK 17 wants the parameters of a record again on its compact constructor. -->
+      <!-- Excludes compact constructors, where JDK 17's javadoc would require the record's parameters again. -->
       <property name="tokens" value="METHOD_DEF, CTOR_DEF, ANNOTATION_FIELD_DEF"/>
     </module>
     <module name="JavadocVariable">

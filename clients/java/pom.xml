@@ -10,7 +10,7 @@
   <packaging>pom</packaging>
 
   <name>Kindred for Java</name>
-  <description>Java client of Kindred, a Dynamo-style key-value store that speaks gRPC.</description>
+  <description>The Java client for Kindred, a Dynamo-style key-value store with a gRPC API.</description>
   <url>https://github.com/kindred-db/kindred</url>
   <licenses>
     <license>
@@ -38,10 +38,10 @@
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <!-- A build of the same sources gives the same bytes. -->
+    <!-- A fixed timestamp makes the build reproducible. -->
     <project.build.outputTimestamp>2026-11-27T00:00:00Z</project.build.outputTimestamp>
 
-    <!-- grpc and protobuf also name the code generators that run/generate fetches. -->
+    <!-- run/generate also uses the grpc and protobuf versions for the code generators. -->
     <grpc.version>1.83.1</grpc.version>
     <protobuf.version>4.36.2</protobuf.version>
     <lz4.version>1.14.0</lz4.version>
@@ -216,7 +216,7 @@
         <version>3.11.0</version>
         <configuration>
           <java>
-            <!-- Everything but the generated code of the protocol module. -->
+            <!-- The protocol module is generated and is not formatted. -->
             <includes>
               <include>src/*/java/**/*.java</include>
             </includes>

@@ -12,7 +12,7 @@
 
   <artifactId>kindred-db-client</artifactId>
   <name>Kindred client</name>
-  <description>The idiomatic Java client of Kindred: blocking and asynchronous.</description>
+  <description>The Java client for Kindred, with blocking and asynchronous APIs.</description>
 
   <dependencies>
     <dependency>
@@ -55,7 +55,7 @@
             <id>default-compile</id>
             <configuration>
               <compilerArgs combine.children="append">
-                <!-- Doc comments are correct; that there is one, Checkstyle sees to. -->
+                <!-- Validates doc comments. Checkstyle reports missing ones. -->
                 <arg>-Xdoclint:all/protected,-missing</arg>
               </compilerArgs>
             </configuration>

@@ -12,7 +12,7 @@
 
   <artifactId>kindred-db-protocol</artifactId>
   <name>Kindred protocol</name>
-  <description>Messages and bare gRPC stubs of the Kindred API, generated from proto/kindred/v1.</description>
+  <description>Messages and gRPC stubs for the Kindred API, generated from proto/kindred/v1.</description>
 
   <properties>
     <maven.javadoc.skip>true</maven.javadoc.skip>
@@ -39,7 +39,7 @@
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-compiler-plugin</artifactId>
         <configuration>
-          <!-- Generated code is taken as the generators make it: no lint. -->
+          <!-- Generated code is not linted. -->
           <showWarnings>false</showWarnings>
           <compilerArgs combine.self="override">
             <arg>-Xlint:none</arg>

@@ -20,7 +20,7 @@ import java.util.List;
 import java.util.Optional;
 import java.util.OptionalLong;
 
-/** Turns messages into the immutable values that callers see. */
+/** Converts response messages to the immutable values of the public API. */
 final class Answers {
 
   private Answers() {}
@@ -41,33 +41,33 @@ final class Answers {
       case STATE_ABSENT -> new GetResult.Absent(context, report, revision);
       case STATE_UNSPECIFIED, UNRECOGNIZED ->
           throw new IllegalStateException(
-              "the server answers a state that this client is too old for");
+              "the server returned an unknown key state; upgrade the client");
     };
   }
 
-  /** Why a get has no answer to give, where the key holds a value that merges by itself. */
+  /** Returns a type mismatch error if a plain get found a CRDT. */
   static Optional<ItemStatus> typeMismatch(GetResponse answer) {
     return answer.getVersionsCount() > 0 && answer.getVersions(0).hasMerged()
         ? Optional.of(
             typeMismatch(
                 answer,
-                "the key holds a value that merges by itself: read it with counter, set or the"
-                    + " like"))
+                "the key holds a CRDT: read it with counter, set or another"
+                    + " data type method"))
         : Optional.empty();
   }
 
-  /** The value of a key that merges by itself; an empty one if the key is absent. */
+  /** Returns the key's CRDT value, or an empty value if the key is absent. */
   static MergedValue merged(GetResponse answer) {
     if (answer.getVersionsCount() == 0) {
       return MergedValue.getDefaultInstance();
     }
     if (!answer.getVersions(0).hasMerged()) {
-      throw exception(typeMismatch(answer, "the key holds a value that was put: read it with get"));
+      throw exception(typeMismatch(answer, "the key holds a plain value: read it with get"));
     }
     return answer.getVersions(0).getMerged();
   }
 
-  /** What a server would say. */
+  /** Builds a type mismatch error in the same form as the server's. */
   private static ItemStatus typeMismatch(GetResponse answer, String message) {
     return ItemStatus.newBuilder()
         .setCode(Status.Code.FAILED_PRECONDITION.value())
@@ -75,7 +75,7 @@ final class Answers {
         .setDetail(
             io.kindred.v1.ErrorDetail.newBuilder()
                 .setReason(io.kindred.v1.ErrorReason.ERROR_REASON_TYPE_MISMATCH)
-                // A write only shows what is there if it was refused.
+                // A write can hit this error only if it was rejected.
                 .setWriteOutcome(io.kindred.v1.WriteOutcome.WRITE_OUTCOME_NOT_APPLIED)
                 .setSafeToRetry(true)
                 .setContext(answer.getContext()))
@@ -114,9 +114,9 @@ final class Answers {
   }
 
   /**
-   * What became of a write under a condition.
+   * Builds the result of a conditional write.
    *
-   * @param outcome if it was not applied
+   * @param outcome the outcome to report if the write was not applied
    */
   static ConditionalResult conditional(
       boolean applied, WriteResult write, Optional<GetResponse> current, WriteOutcome outcome) {
@@ -140,7 +140,7 @@ final class Answers {
       case OUTCOME_NOT_SEEN -> new WriteState.NotSeen(context);
       case OUTCOME_UNSPECIFIED, UNRECOGNIZED ->
           throw new IllegalStateException(
-              "the server answers an outcome that this client is too old for");
+              "the server returned an unknown write outcome; upgrade the client");
     };
   }
 

@@ -7,10 +7,10 @@ import io.kindred.v1.PutRequest;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
-/** Writes that happen only if a condition is true at that moment. For linearizable buckets. */
+/** Writes that are applied only if a condition holds. They require a linearizable bucket. */
 public final class AsyncConditionalWrites {
 
-  /** How linearizable buckets write, whatever the client's other writes do. */
+  /** The write options that linearizable buckets require, regardless of the client's defaults. */
   static final WriteOptions EXACT =
       WriteOptions.builder()
           .consistency(Consistency.LINEARIZABLE)
@@ -36,29 +36,29 @@ public final class AsyncConditionalWrites {
   }
 
   /**
-   * Also answers what the key holds if the condition is false.
+   * Requests the key's current state in the result if the condition is false.
    *
-   * @return these writes, but for that
+   * @return a copy of this object with the new setting
    */
   public AsyncConditionalWrites returningCurrent() {
     return new AsyncConditionalWrites(engine, condition, true, options);
   }
 
   /**
-   * Says when the value of a put expires.
+   * Sets the expiration of the value that a put stores.
    *
-   * @param time after a span, at a moment, or as what is superseded
-   * @return these writes, but for that
+   * @param time a TTL, an absolute time, or the expiration of the replaced value
+   * @return a copy of this object with the new setting
    */
   public AsyncConditionalWrites expiring(Expiry time) {
     return new AsyncConditionalWrites(engine, condition, returnCurrent, options.withExpiry(time));
   }
 
   /**
-   * Names the write: for one that is repeated over restarts of your program.
+   * Sets the request ID, so that you can safely retry the write after your program restarts.
    *
-   * @param id the same for each time that the write is sent, and for no other write
-   * @return these writes, but for that
+   * @param id an ID that is unique to this write and the same for all of its retries
+   * @return a copy of this object with the new setting
    */
   public AsyncConditionalWrites named(RequestId id) {
     WriteOptions write = EXACT.toBuilder().requestId(id).build();
@@ -68,9 +68,9 @@ public final class AsyncConditionalWrites {
   /**
    * Stores a value if the condition is true.
    *
-   * @param key where
-   * @param value what
-   * @return whether it is stored, and the revision
+   * @param key the key
+   * @param value the value to store
+   * @return whether the value was stored, and the key's revision
    */
   public CompletableFuture<ConditionalResult> put(Key key, Value value) {
     WriteOptions write = options.write().orElseThrow().identified();
@@ -97,8 +97,8 @@ public final class AsyncConditionalWrites {
   /**
    * Deletes a key if the condition is true.
    *
-   * @param key which
-   * @return whether it is deleted, and the revision
+   * @param key the key
+   * @return whether the key was deleted, and the key's revision
    */
   public CompletableFuture<ConditionalResult> delete(Key key) {
     WriteOptions write = options.write().orElseThrow().identified();
@@ -126,7 +126,10 @@ public final class AsyncConditionalWrites {
     return isThere ? Optional.of(current) : Optional.empty();
   }
 
-  /** What a "no" means. Of a revision the server knows whether an earlier attempt was applied. */
+  /**
+   * Returns the outcome of a write whose condition was false. For a revision condition, the server
+   * knows whether an earlier attempt was applied.
+   */
   private WriteOutcome outcome(Attempts attempts) {
     return attempts.maybeApplied() && !(condition instanceof Condition.Revision)
         ? WriteOutcome.UNKNOWN

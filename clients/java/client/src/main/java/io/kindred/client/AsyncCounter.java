@@ -12,22 +12,22 @@ import java.util.function.LongConsumer;
 import java.util.function.LongFunction;
 
 /**
- * A counter. What many add at the same time all counts.
+ * A CRDT counter. Concurrent additions are never lost.
  *
- * <p>One call is under way at a time. What is added meanwhile goes into the next call together, so
- * share the object among the threads that count.
+ * <p>At most one request is in flight. Additions made during that request are combined into the
+ * next one, so share this object among threads.
  */
 public final class AsyncCounter {
 
   private final AsyncDataTypes field;
 
-  /** Makes the call that adds a sum. */
+  /** Sends the request that adds a sum. */
   private final LongFunction<CompletableFuture<Long>> call;
 
-  /** Is told what was counted for a caller who had cancelled it meanwhile. */
+  /** Receives each amount that was counted after its caller canceled. */
   private final LongConsumer leaveOut;
 
-  /** What no call has taken yet. Guards itself and {@link #underWay}. */
+  /** Additions that have not been sent yet. Guards itself and {@link #underWay}. */
   private final Queue<Addition> waiting = new ArrayDeque<>();
 
   private boolean underWay;
@@ -40,10 +40,10 @@ public final class AsyncCounter {
   }
 
   /**
-   * Adds to the counter. What is cancelled before it was sent does not count.
+   * Adds to the counter. An addition that is canceled before it is sent is not counted.
    *
-   * @param amount less than zero subtracts
-   * @return the counter as it is then; it stays within the limits of a long
+   * @param amount the amount to add, which may be negative
+   * @return the new value, clamped to the range of a long
    */
   public CompletableFuture<Long> add(long amount) {
     Addition addition = new Addition(amount);
@@ -62,8 +62,8 @@ public final class AsyncCounter {
   /**
    * Subtracts from the counter.
    *
-   * @param amount less than zero adds
-   * @return the counter as it is then; it stays within the limits of a long
+   * @param amount the amount to subtract, which may be negative
+   * @return the new value, clamped to the range of a long
    */
   public CompletableFuture<Long> subtract(long amount) {
     return add(Math.negateExact(amount));
@@ -72,7 +72,7 @@ public final class AsyncCounter {
   /**
    * Reads the counter.
    *
-   * @return 0 where nobody has counted
+   * @return the value, or 0 if the counter does not exist
    */
   public CompletableFuture<Long> value() {
     return field.read(AsyncDataTypes.COUNT);
@@ -84,7 +84,7 @@ public final class AsyncCounter {
     if (together.isEmpty()) {
       return;
     }
-    // The call is for all of them: it goes on when the context of one is cancelled.
+    // The request is shared, so canceling one caller's context must not cancel it.
     Context.ROOT.run(
         () ->
             call.apply(sum)
@@ -95,7 +95,10 @@ public final class AsyncCounter {
                     }));
   }
 
-  /** Takes what fits into one change. Nothing is left: the next addition makes a call again. */
+  /**
+   * Dequeues as many additions as fit in one change. If there are none, the next addition starts a
+   * new request.
+   */
   private long takeWaiting(List<Addition> together) {
     synchronized (waiting) {
       long sum = 0;
@@ -103,7 +106,7 @@ public final class AsyncCounter {
         long amount = waiting.element().amount;
         long next = sum + amount;
         if (((sum ^ next) & (amount ^ next)) < 0) {
-          // More than a long holds.
+          // The sum would overflow a long.
           break;
         }
         Addition addition = waiting.remove();
@@ -117,7 +120,7 @@ public final class AsyncCounter {
     }
   }
 
-  /** What one caller adds, and waits for. */
+  /** One caller's pending addition. */
   private final class Addition {
     private final long amount;
     private final CompletableFuture<Long> answer = new CompletableFuture<>();
@@ -128,7 +131,7 @@ public final class AsyncCounter {
       this.amount = amount;
     }
 
-    /** Whether it is still wanted; it counts from here on. */
+    /** Marks the addition as sent and returns true, unless it was canceled. */
     synchronized boolean begin() {
       sent = !cancelled && !answer.isDone();
       return sent;
@@ -160,7 +163,7 @@ public final class AsyncCounter {
       }
       answer.completeExceptionally(
           new KindredException(
-              "cancelled by the caller",
+              "canceled by the caller",
               Contexts.statusFromCancelled(context).getCode(),
               maybeApplied ? WriteOutcome.UNKNOWN : WriteOutcome.NOT_APPLIED,
               Optional.empty(),

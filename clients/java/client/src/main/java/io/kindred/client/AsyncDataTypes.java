@@ -10,8 +10,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 
 /**
- * A key, or one field of it, whose value merges by itself. Each method names a type; a change makes
- * a value of that type where there is none. Changes need no read before them and leave no siblings.
+ * A key, or one field of a key, that holds a CRDT. Each method selects a type, and the first change
+ * creates the value. Changes don't require a prior read and never create siblings.
  */
 public final class AsyncDataTypes {
 
@@ -33,9 +33,9 @@ public final class AsyncDataTypes {
   }
 
   /**
-   * A counter.
+   * Returns a counter.
    *
-   * @return the counter; keep it, because it sends together what many add at the same time
+   * @return the counter; reuse it, because it batches concurrent additions
    */
   public AsyncCounter counter() {
     return new AsyncCounter(
@@ -43,15 +43,16 @@ public final class AsyncDataTypes {
   }
 
   /**
-   * A counter of which everything counts once, however often the client has to send it. It is for
-   * buckets with {@code conflict_policy: linearizable}.
+   * Returns a counter that applies each addition exactly once, even if the client retries it. The
+   * bucket must have {@code conflict_policy: linearizable}.
    *
-   * <p>When an addition fails with {@link WriteOutcome#UNKNOWN} or {@link
-   * WriteOutcome#NOT_APPLIED}, it does not count once a later one has succeeded. Only after {@link
-   * ErrorReason#WRITER_EXPIRED} may earlier additions with the outcome UNKNOWN count. {@link
-   * WriteOutcome#NONE} says that the addition counts, and that the value could not be read.
+   * <p>An addition that fails with {@link WriteOutcome#UNKNOWN} or {@link WriteOutcome#NOT_APPLIED}
+   * is excluded from the total once a later addition succeeds. The exception is {@link
+   * ErrorReason#WRITER_EXPIRED}, after which earlier additions with an unknown outcome may remain
+   * counted. {@link WriteOutcome#NONE} means that the addition was counted, but the new value could
+   * not be read.
    *
-   * @return the counter; keep it, because the counter in the store knows it
+   * @return the counter; reuse it, because the server keeps state for each instance
    */
   public AsyncCounter exactCounter() {
     RunningTotals totals = new RunningTotals(this);
@@ -59,7 +60,7 @@ public final class AsyncDataTypes {
   }
 
   /**
-   * A set of texts.
+   * Returns a set of strings.
    *
    * @return the set
    */
@@ -68,7 +69,7 @@ public final class AsyncDataTypes {
   }
 
   /**
-   * A flag.
+   * Returns a boolean flag.
    *
    * @return the flag
    */
@@ -77,7 +78,7 @@ public final class AsyncDataTypes {
   }
 
   /**
-   * A value of which the latest assignment stays.
+   * Returns a last-write-wins register.
    *
    * @return the register
    */
@@ -86,7 +87,7 @@ public final class AsyncDataTypes {
   }
 
   /**
-   * The largest number that anybody offers.
+   * Returns a value that keeps the largest number offered.
    *
    * @return the maximum
    */
@@ -95,7 +96,7 @@ public final class AsyncDataTypes {
   }
 
   /**
-   * The smallest number that anybody offers.
+   * Returns a value that keeps the smallest number offered.
    *
    * @return the minimum
    */
@@ -107,7 +108,7 @@ public final class AsyncDataTypes {
     return engine;
   }
 
-  /** Makes a change, and answers with the field as it is then. */
+  /** Applies a change and returns the field's new value. */
   <T> CompletableFuture<T> change(Change.Builder change, Function<MergedValue, T> answer) {
     CompletableFuture<UpdateResponse> updated = update(change);
     CompletableFuture<T> result = new CompletableFuture<>();
@@ -139,12 +140,12 @@ public final class AsyncDataTypes {
         });
   }
 
-  /** The field as it was after a change. */
+  /** Returns the field's value after a change. */
   <T> CompletableFuture<T> shown(UpdateResponse response, Function<MergedValue, T> answer) {
     if (response.hasValue()) {
       return CompletableFuture.completedFuture(answer.apply(field(response.getValue())));
     }
-    // It is too large for the answer to a change.
+    // The value is too large for the update response, so read it separately.
     CausalContext context = CausalContext.of(response.getContext());
     return read(read.toBuilder().minContext(context).build(), answer);
   }

@@ -5,10 +5,9 @@ import io.kindred.v1.MergedValue;
 import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
 
-/** The largest, or the smallest, number that anybody offered. */
+/** A CRDT that keeps the largest or smallest number that any client has offered. */
 public final class AsyncExtremum {
 
-  /** Which of the two. */
   enum Kind {
     MAXIMUM,
     MINIMUM
@@ -23,10 +22,10 @@ public final class AsyncExtremum {
   }
 
   /**
-   * Takes a number into account.
+   * Offers a number, which is kept if it is the new maximum or minimum.
    *
-   * @param number the number
-   * @return the largest, or the smallest, then
+   * @param number the number to offer
+   * @return the resulting maximum or minimum
    */
   public CompletableFuture<Long> offer(long number) {
     Change.Builder change = Change.newBuilder();
@@ -36,9 +35,9 @@ public final class AsyncExtremum {
   }
 
   /**
-   * Reads the number.
+   * Reads the current maximum or minimum.
    *
-   * @return empty where nobody has offered one
+   * @return the number, or empty if none has been offered
    */
   public CompletableFuture<OptionalLong> value() {
     return field.read(this::number);

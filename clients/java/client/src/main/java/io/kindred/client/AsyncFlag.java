@@ -4,7 +4,7 @@ import io.kindred.v1.Change;
 import io.kindred.v1.MergedValue;
 import java.util.concurrent.CompletableFuture;
 
-/** On or off. Enabling wins over a disabling that had not seen it. */
+/** A boolean CRDT. Enabling the flag wins over a concurrent disable. */
 public final class AsyncFlag {
 
   private final AsyncDataTypes field;
@@ -16,7 +16,7 @@ public final class AsyncFlag {
   /**
    * Enables the flag.
    *
-   * @return whether it is enabled then
+   * @return whether the flag is enabled after the change
    */
   public CompletableFuture<Boolean> enable() {
     return field.change(Change.newBuilder().setFlag(true), MergedValue::getFlag);
@@ -25,7 +25,7 @@ public final class AsyncFlag {
   /**
    * Disables the flag.
    *
-   * @return whether it is enabled then, because somebody else has enabled it meanwhile
+   * @return true if the flag is still enabled because of a concurrent enable
    */
   public CompletableFuture<Boolean> disable() {
     return field.change(Change.newBuilder().setFlag(false), MergedValue::getFlag);
@@ -34,7 +34,7 @@ public final class AsyncFlag {
   /**
    * Reads the flag.
    *
-   * @return false where nobody has enabled it
+   * @return whether the flag is enabled; false if it does not exist
    */
   public CompletableFuture<Boolean> isEnabled() {
     return field.read(MergedValue::getFlag);

@@ -5,7 +5,7 @@ import io.kindred.v1.MergedValue;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
-/** Holds what was assigned last. */
+/** A CRDT that keeps the most recently assigned value. */
 public final class AsyncRegister {
 
   private final AsyncDataTypes field;
@@ -17,8 +17,8 @@ public final class AsyncRegister {
   /**
    * Assigns a value.
    *
-   * @param value what the register holds from then on
-   * @return what it holds then; that of somebody else if they were later
+   * @param value the new value
+   * @return the resulting value, which is another client's if that assignment was later
    */
   public CompletableFuture<Optional<Value>> assign(Value value) {
     return field.change(
@@ -28,7 +28,7 @@ public final class AsyncRegister {
   /**
    * Reads the register.
    *
-   * @return empty where nobody has assigned anything
+   * @return the value, or empty if none has been assigned
    */
   public CompletableFuture<Optional<Value>> value() {
     return field.read(AsyncRegister::assigned);

@@ -12,8 +12,8 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * A set of texts, 1 to 1,024 bytes of UTF-8 each. Adding a member wins over a removal that had not
- * seen it.
+ * A CRDT set of strings, each 1 to 1,024 bytes of UTF-8. Adding a member wins over a concurrent
+ * removal.
  */
 public final class AsyncSharedSet {
 
@@ -26,8 +26,8 @@ public final class AsyncSharedSet {
   /**
    * Adds a member.
    *
-   * @param member the text
-   * @return the members then
+   * @param member the member
+   * @return the members after the change
    */
   public CompletableFuture<Set<String>> add(String member) {
     return addAll(List.of(member));
@@ -36,8 +36,8 @@ public final class AsyncSharedSet {
   /**
    * Adds members in one call.
    *
-   * @param members the texts
-   * @return the members then
+   * @param members the members
+   * @return the members after the change
    */
   public CompletableFuture<Set<String>> addAll(Collection<String> members) {
     return change(SetChange.newBuilder().addAllAdd(bytes(members)));
@@ -46,8 +46,8 @@ public final class AsyncSharedSet {
   /**
    * Removes a member.
    *
-   * @param member the text
-   * @return the members then
+   * @param member the member
+   * @return the members after the change
    */
   public CompletableFuture<Set<String>> remove(String member) {
     return removeAll(List.of(member));
@@ -56,18 +56,18 @@ public final class AsyncSharedSet {
   /**
    * Removes members in one call.
    *
-   * @param members the texts
-   * @return the members then
+   * @param members the members
+   * @return the members after the change
    */
   public CompletableFuture<Set<String>> removeAll(Collection<String> members) {
     return change(SetChange.newBuilder().addAllRemove(bytes(members)));
   }
 
   /**
-   * Reads whether there is such a member.
+   * Checks whether the set contains a member.
    *
-   * @param member the text
-   * @return true if the set has it
+   * @param member the member
+   * @return true if the set contains the member
    */
   public CompletableFuture<Boolean> contains(String member) {
     return field.read(value -> members(value).contains(member));
@@ -76,7 +76,7 @@ public final class AsyncSharedSet {
   /**
    * Reads the set.
    *
-   * @return the members, sorted by their bytes; none where nobody has added any
+   * @return the members in byte order; empty if the set does not exist
    */
   public CompletableFuture<Set<String>> members() {
     return field.read(AsyncSharedSet::members);

@@ -13,15 +13,15 @@ import java.util.Optional;
 import java.util.concurrent.RejectedExecutionException;
 
 /**
- * How one attempt failed: a call, or an item of a batch or a pipeline.
+ * The failure of one attempt, which is an RPC or an item of a batch or pipeline.
  *
  * @param code the gRPC code
- * @param message for people
- * @param detail what the server said; empty if the failure is of the connection or of gRPC
+ * @param message a human-readable description
+ * @param detail the server's error detail; empty for a connection or gRPC failure
  * @param sent whether the request may have left this process
- * @param broken whether the connection broke under the attempt
- * @param endpoint where it was sent
- * @param cause the exception of gRPC, or null for an item
+ * @param broken whether the connection broke during the attempt
+ * @param endpoint the address that the attempt was sent to
+ * @param cause the gRPC exception, or null for an item
  */
 record AttemptFailure(
     Status.Code code,
@@ -43,7 +43,7 @@ record AttemptFailure(
         status.asRuntimeException(trailers));
   }
 
-  /** An answer came that the caller cannot be given. */
+  /** Creates the failure for a response that could not be decoded. */
   static AttemptFailure ofAnswer(RuntimeException thrown, String endpoint) {
     return thrown instanceof StatusRuntimeException refused
         ? ofCall(refused.getStatus(), refused.getTrailers(), true, endpoint)
@@ -65,7 +65,7 @@ record AttemptFailure(
         null);
   }
 
-  /** What the client itself refuses to send. */
+  /** Creates the failure for a request that is too large for the client to send. */
   static AttemptFailure ofTooLarge(String message) {
     ErrorDetail detail =
         new ErrorDetail(
@@ -85,19 +85,20 @@ record AttemptFailure(
   }
 
   /**
-   * The same for an operation whose stream ended: what was said of the stream says nothing of it.
+   * Returns a copy for an operation whose stream ended. It omits the error detail, which describes
+   * the stream rather than the operation.
    */
   AttemptFailure ofStream() {
     return new AttemptFailure(code, message, Optional.empty(), sent, broken, endpoint, cause);
   }
 
-  /** The same as a broken connection is told of. */
+  /** Returns a copy that is reported as a broken connection. */
   AttemptFailure asUnavailable() {
     return new AttemptFailure(
         Status.Code.UNAVAILABLE, message, Optional.empty(), sent, true, endpoint, cause);
   }
 
-  /** The attempt could not be made, or not to its end: as a rule because the client is closed. */
+  /** Creates the failure for an attempt that threw, usually because the client is closed. */
   static AttemptFailure ofThrown(RuntimeException thrown, boolean sent, String endpoint) {
     Status status =
         thrown instanceof RejectedExecutionException
@@ -109,17 +110,19 @@ record AttemptFailure(
     return ofCall(status, new Metadata(), sent, endpoint);
   }
 
-  /** Why the endpoint could not be reached; empty if it was, or if nobody can tell. */
+  /**
+   * Returns why the endpoint was unreachable, or empty if it was reached or the cause is unknown.
+   */
   Optional<NoConnection> noConnection() {
     return detail.isEmpty() && cause instanceof StatusRuntimeException failed
         ? NoConnection.of(failed.getStatus())
         : Optional.empty();
   }
 
-  /** What this attempt, taken alone, means for a write. */
+  /** Returns the write outcome of this attempt alone. */
   WriteOutcome writeOutcome() {
     if (detail.isPresent()) {
-      // A detail that does not say what became of a write leaves it open.
+      // If the detail has no write outcome, the outcome is unknown.
       return detail.get().writeOutcome() == WriteOutcome.NOT_APPLIED
           ? WriteOutcome.NOT_APPLIED
           : WriteOutcome.UNKNOWN;
@@ -135,7 +138,7 @@ record AttemptFailure(
         try {
           return Optional.of(Answers.detail(any.unpack(io.kindred.v1.ErrorDetail.class)));
         } catch (InvalidProtocolBufferException damaged) {
-          // Told apart from no detail by nothing: the outcome is unknown either way.
+          // Treat a malformed detail as missing. The outcome is unknown either way.
           return Optional.empty();
         }
       }
@@ -143,7 +146,7 @@ record AttemptFailure(
     return Optional.empty();
   }
 
-  /** gRPC says so in its words only: there is no code for it. */
+  /** Checks the description, because gRPC has no status code for a broken connection. */
   private static boolean isConnectionBroken(Status status) {
     String words = Optional.ofNullable(status.getDescription()).orElse("");
     return status.getCause() instanceof IOException

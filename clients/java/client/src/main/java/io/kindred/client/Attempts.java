@@ -5,10 +5,10 @@ import java.time.Duration;
 import java.util.Optional;
 
 /**
- * What one logical operation has come to over its attempts. Once an attempt may have been applied
- * the operation may have been, whatever the attempts after it say.
+ * Tracks one logical operation across its attempts. If any attempt may have been applied, the
+ * operation may have been applied, regardless of later attempts.
  *
- * <p>Not thread-safe: attempts follow one another.
+ * <p>Not thread-safe, because attempts run sequentially.
  */
 final class Attempts {
 
@@ -20,7 +20,7 @@ final class Attempts {
   private int made;
   private boolean maybeApplied;
 
-  /** What somebody has to put right: it says more than that other endpoints are down. */
+  /** A configuration error, which is more useful to report than other endpoints being down. */
   private Optional<String> mistake = Optional.empty();
 
   private Attempts(
@@ -64,24 +64,24 @@ final class Attempts {
     made++;
   }
 
-  /** Whether an attempt that has failed may have been applied. */
+  /** Returns true if a failed attempt may have been applied. */
   boolean maybeApplied() {
     return maybeApplied;
   }
 
-  /** Notes that the attempt failed, and says how long to wait before the next; empty: give up. */
+  /** Records a failed attempt and returns the delay before the retry, or empty to give up. */
   Optional<Duration> failed(AttemptFailure failure) {
     note(failure);
     return policy.nextAttempt(failure, repeatable, made, remaining());
   }
 
-  /** Notes that the attempt failed, and that it was the last. */
+  /** Records the failure of the final attempt. */
   KindredException finallyFailed(AttemptFailure failure) {
     note(failure);
     return exception(failure);
   }
 
-  /** Notes what an attempt may have done, without a word on the next. */
+  /** Records the possible effect of an attempt without deciding whether to retry. */
   void note(AttemptFailure failure) {
     maybeApplied |= write && failure.writeOutcome() == WriteOutcome.UNKNOWN;
     failure
@@ -102,11 +102,11 @@ final class Attempts {
         failure.cause());
   }
 
-  /** The caller gave up. */
+  /** Returns the exception for an operation that the caller canceled. */
   KindredException cancelled(boolean maybeSent, String endpoint) {
     maybeApplied |= write && maybeSent;
     return new KindredException(
-        "cancelled by the caller",
+        "canceled by the caller",
         Status.Code.CANCELLED,
         outcome(),
         Optional.empty(),

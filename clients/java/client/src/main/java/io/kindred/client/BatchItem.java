@@ -1,33 +1,34 @@
 package io.kindred.client;
 
 /**
- * The result of one item of a batch. Items succeed or fail alone, so a failure is a value here.
+ * The result of one batch item. Items succeed or fail independently, so a failure is returned
+ * rather than thrown.
  *
- * @param <T> what a success brings
+ * @param <T> the result type
  */
 public sealed interface BatchItem<T> {
 
   /**
-   * Which item it is.
+   * Returns the item's position in the request.
    *
-   * @return its position in what was asked for, from 0
+   * @return the zero-based index
    */
   int index();
 
   /**
-   * What came of it, for callers to whom one failure is as bad as all.
+   * Returns the result, or throws the item's error.
    *
-   * @return the answer
+   * @return the result
    * @throws KindredException if the item failed
    */
   T orThrow();
 
   /**
-   * The item succeeded.
+   * A successful item.
    *
-   * @param <T> what a success brings
-   * @param index its position, from 0
-   * @param result the answer
+   * @param <T> the result type
+   * @param index the zero-based position in the request
+   * @param result the result
    */
   record Success<T>(int index, T result) implements BatchItem<T> {
     @Override
@@ -37,11 +38,11 @@ public sealed interface BatchItem<T> {
   }
 
   /**
-   * The item failed.
+   * A failed item.
    *
-   * @param <T> what a success would have brought
-   * @param index its position, from 0
-   * @param error why
+   * @param <T> the result type
+   * @param index the zero-based position in the request
+   * @param error the cause of the failure
    */
   record Failure<T>(int index, KindredException error) implements BatchItem<T> {
     @Override

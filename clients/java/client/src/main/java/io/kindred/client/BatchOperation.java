@@ -19,26 +19,26 @@ import java.util.function.Function;
 import java.util.stream.IntStream;
 
 /**
- * A batch over all its attempts. Each item succeeds or fails alone; an attempt asks again for those
- * that are worth it, and what is final is told at once.
+ * Runs a batch across all of its attempts. Items succeed or fail independently. Each retry resends
+ * only the retryable items, and final results are reported immediately.
  *
- * @param <Q> the request
- * @param <R> one response of the stream, for one item
- * @param <T> what the caller gets for an item
+ * @param <Q> the request type
+ * @param <R> the type of the streamed response for one item
+ * @param <T> the result type of an item
  */
 final class BatchOperation<Q, R, T> {
 
   /**
-   * How one kind of batch is asked and answered.
+   * Describes how to encode and decode one kind of batch.
    *
-   * @param <Q> the request
-   * @param <R> one response of the stream
-   * @param <T> what the caller gets for an item
-   * @param method the method of the service
-   * @param request makes the request of an attempt, of the positions of the items that are open
-   * @param index the position of a response in the request
-   * @param status the failure of an item, if it failed
-   * @param decode the answer, if it did not
+   * @param <Q> the request type
+   * @param <R> the type of the streamed response for one item
+   * @param <T> the result type of an item
+   * @param method the RPC method
+   * @param request builds an attempt's request from the indexes of the pending items
+   * @param index returns a response's position in the request
+   * @param status returns the item's error, if any
+   * @param decode returns the result of a successful item
    */
   record Kind<Q, R, T>(
       MethodDescriptor<Q, R> method,
@@ -56,7 +56,7 @@ final class BatchOperation<Q, R, T> {
   private final CompletableFuture<Void> result = new CompletableFuture<>();
   private final boolean[] done;
 
-  /** How each item failed in the present attempt. */
+  /** Each item's failure in the current attempt. */
   private final AttemptFailure[] failures;
 
   private boolean anyDone;
@@ -93,7 +93,7 @@ final class BatchOperation<Q, R, T> {
   private void cancelCall() {
     ClientCall<Q, R> running = call;
     if (running != null) {
-      running.cancel("cancelled by the caller", null);
+      running.cancel("canceled by the caller", null);
     }
   }
 
@@ -165,7 +165,7 @@ final class BatchOperation<Q, R, T> {
       return;
     }
     Status end =
-        status.isOk() ? Status.INTERNAL.withDescription("the server left an item out") : status;
+        status.isOk() ? Status.INTERNAL.withDescription("the server omitted a batch item") : status;
     AttemptFailure failure = AttemptFailure.ofCall(end, trailers, sent, endpoint.address());
     Optional<Duration> wait =
         status.isOk() || isAnythingAnswered() ? failItems(failure) : failAll(failure);
@@ -179,7 +179,7 @@ final class BatchOperation<Q, R, T> {
     }
   }
 
-  /** There is no next attempt: whatever is open fails, each item as its own attempts say. */
+  /** Fails every pending item, with the outcome of that item's own attempts. */
   private void giveUp(AttemptFailure failure) {
     if (!anyDone) {
       result.completeExceptionally(whole.finallyFailed(failure));
@@ -195,9 +195,7 @@ final class BatchOperation<Q, R, T> {
     return anyDone || Arrays.stream(failures).anyMatch(Objects::nonNull);
   }
 
-  /**
-   * The call failed before any item was answered: the batch is tried again, or fails, as a whole.
-   */
+  /** Retries or fails the whole batch after the RPC failed before any item had a response. */
   private Optional<Duration> failAll(AttemptFailure failure) {
     open().forEach(i -> items.get(i).failed(failure));
     Optional<Duration> wait = whole.failed(failure);
@@ -207,7 +205,7 @@ final class BatchOperation<Q, R, T> {
     return wait;
   }
 
-  /** Ends the items whose failure is final; how long to wait before the others are tried again. */
+  /** Fails the items that can't be retried and returns the delay before retrying the rest. */
   private Optional<Duration> failItems(AttemptFailure unanswered) {
     Duration longest = null;
     for (int i : open()) {
@@ -239,7 +237,7 @@ final class BatchOperation<Q, R, T> {
     attempt();
   }
 
-  /** The stream of one attempt. */
+  /** Listens to the response stream of one attempt. */
   private final class Answers extends ClientCall.Listener<R> {
     private final ClientCall<Q, R> stream;
     private final SentTracer tracer;
@@ -255,7 +253,7 @@ final class BatchOperation<Q, R, T> {
         received(response);
       } catch (RuntimeException e) {
         result.completeExceptionally(e);
-        stream.cancel("the caller failed to take an item", e);
+        stream.cancel("failed to deliver a batch item to the caller", e);
         return;
       }
       stream.request(1);

@@ -10,10 +10,10 @@ import io.grpc.MethodDescriptor;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 
-/** Sends a token with each call; asked for each time, for tokens that expire. */
+/** Attaches a bearer token to each call. It fetches the token every time, since tokens expire. */
 record BearerToken(Supplier<String> token) implements ClientInterceptor {
 
-  /** Where a call that lasts keeps the token that it was opened with. */
+  /** The call option in which a long-lived call records the token that it was opened with. */
   static final CallOptions.Key<Sent> SENT = CallOptions.Key.create("kindred-sent-token");
 
   private static final Metadata.Key<String> AUTHORIZATION =
@@ -40,12 +40,12 @@ record BearerToken(Supplier<String> token) implements ClientInterceptor {
   static final class Sent {
     private volatile BooleanSupplier renewed = () -> false;
 
-    /** Whether there is another one by now. */
+    /** Returns true if the token has changed since the call was opened. */
     boolean isRenewed() {
       try {
         return renewed.getAsBoolean();
       } catch (RuntimeException e) {
-        // There is none just now. The next call asks for it again, and fails if it gets none.
+        // No token is available. The next call requests one again and fails if there is still none.
         return true;
       }
     }

@@ -1,14 +1,16 @@
 package io.kindred.client;
 
-/** What a write without a context does to what the key holds already. */
+/** How a write without a context treats the key's existing versions. */
 public enum BlindWrite implements Causality {
-  /** Supersede what the coordinating replica holds. Writes that truly raced still leave both. */
+  /**
+   * Replaces the versions on the coordinating replica. Concurrent writes can still create siblings.
+   */
   OVERWRITE,
-  /** Keep everything, and add one version. */
+  /** Keeps all existing versions and adds a sibling. */
   ADD_SIBLING,
   /**
-   * Refuse with {@link ErrorReason#KEY_EXISTS} if the coordinating replica holds a value. No lock:
-   * writes that race may both pass and become siblings.
+   * Fails with {@link ErrorReason#KEY_EXISTS} if the coordinating replica has a value. This is not
+   * a lock: concurrent writes may both succeed and become siblings.
    */
   REJECT
 }

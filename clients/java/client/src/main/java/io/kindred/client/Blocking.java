@@ -5,14 +5,14 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.function.Supplier;
 
-/** Waits for what the asynchronous core does. All that the blocking classes add to it. */
+/** Adapts asynchronous operations for the blocking API. */
 final class Blocking {
 
   private Blocking() {}
 
   /**
-   * Begins an operation and waits for it. Interrupting the thread cancels the operation, which then
-   * fails with CANCELLED and says what became of the write; the thread stays interrupted.
+   * Starts an operation and waits for it. Interrupting the thread cancels the operation, which then
+   * fails with CANCELLED and reports the write outcome. The interrupt status is preserved.
    */
   static <T> T call(Supplier<CompletableFuture<T>> operation) {
     Context.CancellableContext context = Context.current().withCancellation();
@@ -47,7 +47,7 @@ final class Blocking {
     }
   }
 
-  /** The trace of the thread that asked says more than that of the one that was answered. */
+  /** Gives the error the calling thread's stack trace, which is more useful than the callback's. */
   private static RuntimeException thrownHere(Throwable error) {
     if (error instanceof Error serious) {
       throw serious;

@@ -5,10 +5,10 @@ import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.util.Base64;
 
-/** An immutable sequence of bytes: a key, or what is stored under it. */
+/** An immutable byte sequence, used for keys and value data. */
 public final class Bytes {
 
-  /** No bytes. */
+  /** The empty byte sequence. */
   public static final Bytes EMPTY = new Bytes(ByteString.EMPTY);
 
   private final ByteString content;
@@ -20,28 +20,28 @@ public final class Bytes {
   /**
    * Copies an array.
    *
-   * @param bytes what to copy
-   * @return the same bytes, which later changes of the array do not reach
+   * @param bytes the array to copy
+   * @return a copy that is unaffected by later changes to the array
    */
   public static Bytes copyOf(byte[] bytes) {
     return new Bytes(ByteString.copyFrom(bytes));
   }
 
   /**
-   * Copies what remains of a buffer, whose position then is at its limit.
+   * Copies a buffer's remaining bytes and advances its position to its limit.
    *
-   * @param buffer what to copy
-   * @return the bytes that remained
+   * @param buffer the buffer to copy
+   * @return the copied bytes
    */
   public static Bytes copyOf(ByteBuffer buffer) {
     return new Bytes(ByteString.copyFrom(buffer));
   }
 
   /**
-   * Encodes a text.
+   * Encodes a string as UTF-8.
    *
-   * @param text any text
-   * @return its UTF-8 form
+   * @param text the string to encode
+   * @return the encoded bytes
    */
   public static Bytes utf8(String text) {
     return new Bytes(ByteString.copyFromUtf8(text));
@@ -56,7 +56,7 @@ public final class Bytes {
   }
 
   /**
-   * Tells how many bytes there are.
+   * Returns the length.
    *
    * @return the number of bytes
    */
@@ -65,7 +65,7 @@ public final class Bytes {
   }
 
   /**
-   * Copies the bytes out.
+   * Copies the bytes into an array.
    *
    * @return a new array
    */
@@ -74,18 +74,18 @@ public final class Bytes {
   }
 
   /**
-   * Shows the bytes without copying them.
+   * Returns a view of the bytes without copying them.
    *
-   * @return a buffer that cannot be written to
+   * @return a read-only buffer
    */
   public ByteBuffer asReadOnlyByteBuffer() {
     return content.asReadOnlyByteBuffer();
   }
 
   /**
-   * Decodes the bytes as text.
+   * Decodes the bytes as UTF-8.
    *
-   * @return the text; what is not UTF-8 becomes U+FFFD
+   * @return the string, with invalid sequences replaced by U+FFFD
    */
   public String toUtf8() {
     return content.toString(StandardCharsets.UTF_8);
@@ -101,7 +101,9 @@ public final class Bytes {
     return content.hashCode();
   }
 
-  /** Shows the text where the bytes are UTF-8, else base64; long content is cut. */
+  /**
+   * Returns the bytes as text if they are valid UTF-8, or else as base64. Truncates long content.
+   */
   @Override
   public String toString() {
     ByteString start = content.size() <= 64 ? content : content.substring(0, 64);

@@ -4,11 +4,12 @@ import com.google.protobuf.ByteString;
 import java.util.Base64;
 
 /**
- * What has been seen of one key, as opaque bytes of at most 4 KiB.
+ * An opaque token of at most 4 KiB that records which versions of a key a client has seen.
  *
- * <p>Every answer brings one, also "absent". A write with it supersedes exactly what it covers; a
- * read with it as {@linkplain ReadOptions.Builder#minContext minimum} never answers with less. It
- * may be stored or sent along with a message, and is valid only for the key that it came from.
+ * <p>Every response includes a context, even if the key is absent. A write with a context replaces
+ * exactly the versions that it covers. A read with a {@linkplain ReadOptions.Builder#minContext
+ * minimum context} never returns an older state. You can store a context or send it to another
+ * process, but it is valid only for the key that it came from.
  */
 public final class CausalContext implements Causality {
 
@@ -19,20 +20,20 @@ public final class CausalContext implements Causality {
   }
 
   /**
-   * Takes a context that was stored or sent.
+   * Restores a context from its bytes.
    *
-   * @param token what {@link #toByteArray()} gave
-   * @return the context; the server refuses it if it is damaged
+   * @param token the result of {@link #toByteArray()}
+   * @return the context, which the server rejects if it is corrupt
    */
   public static CausalContext copyOf(byte[] token) {
     return new CausalContext(ByteString.copyFrom(token));
   }
 
   /**
-   * Takes a context that was stored or sent as text.
+   * Restores a context from its string form.
    *
-   * @param base64 what {@link #toString()} gave
-   * @return the context; the server refuses it if it is damaged
+   * @param base64 the result of {@link #toString()}
+   * @return the context, which the server rejects if it is corrupt
    * @throws IllegalArgumentException if the text is not base64
    */
   public static CausalContext parse(String base64) {
@@ -48,7 +49,7 @@ public final class CausalContext implements Causality {
   }
 
   /**
-   * The opaque bytes, to be stored or sent.
+   * Returns the opaque bytes for storage or transmission.
    *
    * @return a new array
    */
@@ -66,7 +67,7 @@ public final class CausalContext implements Causality {
     return token.hashCode();
   }
 
-  /** The opaque bytes in base64, as the {@code kindred} command prints and takes them. */
+  /** Returns the context in base64, the format that the {@code kindred} command uses. */
   @Override
   public String toString() {
     return Base64.getEncoder().encodeToString(token.toByteArray());

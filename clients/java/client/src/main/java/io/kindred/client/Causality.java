@@ -1,7 +1,7 @@
 package io.kindred.client;
 
 /**
- * What a write supersedes: what a {@link CausalContext} covers, or what a {@link BlindWrite} mode
- * says. A write that gives neither is blind, in the mode of its bucket.
+ * Determines which versions a write replaces: either a {@link CausalContext} or a {@link
+ * BlindWrite} mode. A write with neither uses the bucket's blind write mode.
  */
 public sealed interface Causality permits CausalContext, BlindWrite {}

@@ -1,33 +1,30 @@
 package io.kindred.client;
 
-/**
- * What must be true for a write to happen, in a linearizable bucket: the key is looked at and
- * written in one moment.
- */
+/** A precondition for a write to a linearizable bucket. The check and the write are atomic. */
 public sealed interface Condition {
 
-  /** The key has no value. */
+  /** Requires that the key has no value. */
   record Absent() implements Condition {}
 
-  /** The key has a value. */
+  /** Requires that the key has a value. */
   record Present() implements Condition {}
 
   /**
-   * Nobody has written the key since the answer that had this revision.
+   * Requires that the key has not been written since the given revision.
    *
-   * @param revision that of the answer
+   * @param revision the revision from an earlier response
    */
   record Revision(long revision) implements Condition {}
 
   /**
-   * The value has exactly this data. It may have been another in between.
+   * Requires that the value has exactly this data. It may have changed and changed back.
    *
-   * @param data that of the value
+   * @param data the expected data
    */
   record Data(Bytes data) implements Condition {}
 
   /**
-   * The key has no value.
+   * Requires that the key has no value.
    *
    * @return the condition
    */
@@ -36,7 +33,7 @@ public sealed interface Condition {
   }
 
   /**
-   * The key has a value.
+   * Requires that the key has a value.
    *
    * @return the condition
    */
@@ -45,9 +42,9 @@ public sealed interface Condition {
   }
 
   /**
-   * Nobody has written the key since the answer that had this revision.
+   * Requires that the key has not been written since the given revision.
    *
-   * @param revision that of the answer
+   * @param revision the revision from an earlier response
    * @return the condition
    */
   static Condition revision(long revision) {
@@ -55,9 +52,9 @@ public sealed interface Condition {
   }
 
   /**
-   * The value has exactly this data. It may have been another in between.
+   * Requires that the value has exactly this data. It may have changed and changed back.
    *
-   * @param data that of the value
+   * @param data the expected data
    * @return the condition
    */
   static Condition data(Bytes data) {

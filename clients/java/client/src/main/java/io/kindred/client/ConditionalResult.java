@@ -2,11 +2,11 @@ package io.kindred.client;
 
 import java.util.Optional;
 
-/** What became of a write under a {@link Condition}. */
+/** The result of a write with a {@link Condition}. */
 public sealed interface ConditionalResult {
 
   /**
-   * Whether the condition was true, and the write is done.
+   * Returns whether the condition was true and the write was applied.
    *
    * @return true for {@link Applied}
    */
@@ -15,23 +15,23 @@ public sealed interface ConditionalResult {
   }
 
   /**
-   * The revision of the key now: a condition for the next write.
+   * Returns the key's current revision, for use in the next write's condition.
    *
-   * @return what the write has made of it, or what is there
+   * @return the new revision if the write was applied, or else the existing one
    */
   long revision();
 
   /**
-   * Covers what the key holds now.
+   * Returns a context that covers the key's current state.
    *
    * @return the context for the next write
    */
   CausalContext context();
 
   /**
-   * The condition was true, and the write is done.
+   * The condition was true and the write was applied.
    *
-   * @param write as without a condition
+   * @param write the result of the write
    */
   record Applied(WriteResult write) implements ConditionalResult {
     @Override
@@ -46,14 +46,14 @@ public sealed interface ConditionalResult {
   }
 
   /**
-   * The condition was false, and this call has written nothing.
+   * The condition was false and this call wrote nothing.
    *
-   * @param revision that of what is there
-   * @param context covers what is there
-   * @param current what is there, if it was {@linkplain AsyncConditionalWrites#returningCurrent()
-   *     asked for}
-   * @param outcome {@link WriteOutcome#UNKNOWN} if an earlier attempt had no answer: it may have
-   *     been applied, and superseded since. Never with a {@link Condition.Revision}
+   * @param revision the key's current revision
+   * @param context a context that covers the key's current state
+   * @param current the key's current state, if {@linkplain
+   *     AsyncConditionalWrites#returningCurrent() requested}
+   * @param outcome {@link WriteOutcome#UNKNOWN} if an earlier attempt got no response, because it
+   *     may have been applied and then overwritten; never unknown for a {@link Condition.Revision}
    */
   record NotApplied(
       long revision, CausalContext context, Optional<GetResult> current, WriteOutcome outcome)

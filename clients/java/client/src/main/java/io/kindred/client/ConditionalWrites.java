@@ -1,6 +1,6 @@
 package io.kindred.client;
 
-/** Writes that happen only if a condition is true at that moment. For linearizable buckets. */
+/** Prepares a write that is applied only if a condition holds. Requires a linearizable bucket. */
 public final class ConditionalWrites {
 
   private final AsyncConditionalWrites async;
@@ -10,29 +10,29 @@ public final class ConditionalWrites {
   }
 
   /**
-   * Also answers what the key holds if the condition is false.
+   * Requests the key's current state in the result if the condition is false.
    *
-   * @return these writes, but for that
+   * @return a copy of this object with the new setting
    */
   public ConditionalWrites returningCurrent() {
     return new ConditionalWrites(async.returningCurrent());
   }
 
   /**
-   * Says when the value of a put expires.
+   * Sets the expiration of the value that a put stores.
    *
-   * @param time after a span, at a moment, or as what is superseded
-   * @return these writes, but for that
+   * @param time a TTL, an absolute time, or the expiration of the replaced value
+   * @return a copy of this object with the new setting
    */
   public ConditionalWrites expiring(Expiry time) {
     return new ConditionalWrites(async.expiring(time));
   }
 
   /**
-   * Names the write: for one that is repeated over restarts of your program.
+   * Sets the request ID, so that you can safely retry the write after your program restarts.
    *
-   * @param id the same for each time that the write is sent, and for no other write
-   * @return these writes, but for that
+   * @param id an ID that is unique to this write and the same for all of its retries
+   * @return a copy of this object with the new setting
    */
   public ConditionalWrites named(RequestId id) {
     return new ConditionalWrites(async.named(id));
@@ -41,10 +41,10 @@ public final class ConditionalWrites {
   /**
    * Stores a value if the condition is true.
    *
-   * @param key where
-   * @param value what
-   * @return whether it is stored, and the revision
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param value the value to store
+   * @return whether the value was stored, and the key's revision
+   * @throws KindredException if the operation fails
    */
   public ConditionalResult put(Key key, Value value) {
     return Blocking.call(() -> async.put(key, value));
@@ -53,9 +53,9 @@ public final class ConditionalWrites {
   /**
    * Deletes a key if the condition is true.
    *
-   * @param key which
-   * @return whether it is deleted, and the revision
-   * @throws KindredException if it fails
+   * @param key the key
+   * @return whether the key was deleted, and the key's revision
+   * @throws KindredException if the operation fails
    */
   public ConditionalResult delete(Key key) {
     return Blocking.call(() -> async.delete(key));

@@ -5,9 +5,9 @@ import java.util.List;
 import java.util.Optional;
 
 /**
- * An {@linkplain KindredClient#update update} met versions that raced, and could not make one of
- * them: nobody has given a resolver, the resolver failed after the write (which is the cause then),
- * or others wrote first until time was over.
+ * Thrown when an {@linkplain KindredClient#update update} can't resolve concurrent versions. This
+ * happens if there is no resolver, if the resolver throws after the write (its exception is the
+ * cause), or if other writers keep winning the race until the timeout.
  */
 public final class ConflictException extends KindredException {
 
@@ -42,28 +42,28 @@ public final class ConflictException extends KindredException {
   }
 
   /**
-   * Whether the value that the update made is stored, as one of the versions. Then merge the
-   * versions, and do not repeat the update: it would count twice.
+   * Returns whether the update's value is stored as one of the siblings. If so, merge the siblings
+   * instead of retrying the update, which would apply it twice.
    *
-   * @return false if no write of this update is known to be applied, see {@link #outcome()}
+   * @return false if no write of this update is known to be applied; see {@link #outcome()}
    */
   public boolean applied() {
     return applied;
   }
 
   /**
-   * The versions that raced, as far as they are known.
+   * Returns the known concurrent versions.
    *
-   * @return the versions that were read last, sorted by dot
+   * @return the most recently read versions, sorted by dot
    */
   public List<Version> versions() {
     return versions == null ? List.of() : versions;
   }
 
   /**
-   * Covers the versions: a put with it resolves them.
+   * Returns a context that covers the versions. A put with this context resolves them.
    *
-   * @return what was seen last
+   * @return the most recently seen context
    */
   public CausalContext context() {
     return context;

@@ -1,14 +1,14 @@
 package io.kindred.client;
 
-/** What a read does when the key holds several versions. */
+/** How a read handles a key that has siblings. */
 public enum ConflictMode {
-  /** Answer every sibling. */
+  /** Returns every sibling. */
   RETURN_ALL,
   /**
-   * Answer the one written last. The context still covers all, so a put with it supersedes also
-   * those that were not shown.
+   * Returns the most recently written sibling. The context still covers all siblings, so a put with
+   * it also replaces the ones that were not returned.
    */
   PICK_LATEST,
-  /** Fail with {@link ErrorReason#CONFLICT}, and the context in the error. */
+  /** Fails with {@link ErrorReason#CONFLICT} and includes the context in the error. */
   FAIL
 }

@@ -1,11 +1,11 @@
 package io.kindred.client;
 
 /**
- * How many of the N replicas of a key must answer. A read and a write see each other for certain
- * when their numbers add up to more than N.
+ * How many of a key's N replicas must respond. A read is guaranteed to see an earlier write if
+ * their replica counts add up to more than N.
  */
 public enum Consistency {
-  /** One replica or, where none is up, one durable hint. Writes only. */
+  /** One replica, or one durable hint if no replica is up. Valid only for writes. */
   ANY,
   /** One replica. */
   ONE,
@@ -13,16 +13,16 @@ public enum Consistency {
   TWO,
   /** Three replicas. */
   THREE,
-  /** A majority. Reads from this level on repair who was behind before they answer. */
+  /** A majority. Reads at this level or higher repair stale replicas before returning. */
   QUORUM,
   /** All N replicas. */
   ALL,
-  /** One replica in the data centre of the coordinator. */
+  /** One replica in the coordinator's data center. */
   LOCAL_ONE,
-  /** A majority of the replicas in the data centre of the coordinator. */
+  /** A majority of the replicas in the coordinator's data center. */
   LOCAL_QUORUM,
-  /** A majority of the replicas in every data centre. */
+  /** A majority of the replicas in every data center. */
   EACH_QUORUM,
-  /** What linearizable buckets always do, and others never. */
+  /** The level that linearizable buckets always use. Other buckets don't support it. */
   LINEARIZABLE
 }

@@ -1,10 +1,10 @@
 package io.kindred.client;
 
 /**
- * A counter. What many add at the same time all counts.
+ * A CRDT counter. Concurrent additions are never lost.
  *
- * <p>One call is under way at a time. What is added meanwhile goes into the next call together, so
- * share the object among the threads that count.
+ * <p>At most one request is in flight. Additions made during that request are combined into the
+ * next one, so share this object among threads.
  */
 public final class Counter {
 
@@ -15,11 +15,11 @@ public final class Counter {
   }
 
   /**
-   * Adds to the counter. What is cancelled before it was sent does not count.
+   * Adds to the counter. An addition that is canceled before it is sent is not counted.
    *
-   * @param amount less than zero subtracts
-   * @return the counter as it is then; it stays within the limits of a long
-   * @throws KindredException if it fails
+   * @param amount the amount to add, which may be negative
+   * @return the new value, clamped to the range of a long
+   * @throws KindredException if the operation fails
    */
   public long add(long amount) {
     return Blocking.call(() -> async.add(amount));
@@ -28,9 +28,9 @@ public final class Counter {
   /**
    * Subtracts from the counter.
    *
-   * @param amount less than zero adds
-   * @return the counter as it is then; it stays within the limits of a long
-   * @throws KindredException if it fails
+   * @param amount the amount to subtract, which may be negative
+   * @return the new value, clamped to the range of a long
+   * @throws KindredException if the operation fails
    */
   public long subtract(long amount) {
     return Blocking.call(() -> async.subtract(amount));
@@ -39,8 +39,8 @@ public final class Counter {
   /**
    * Reads the counter.
    *
-   * @return 0 where nobody has counted
-   * @throws KindredException if it fails
+   * @return the value, or 0 if the counter does not exist
+   * @throws KindredException if the operation fails
    */
   public long value() {
     return Blocking.call(() -> async.value());

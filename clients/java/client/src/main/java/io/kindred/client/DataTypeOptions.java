@@ -5,14 +5,14 @@ import java.util.List;
 import java.util.Optional;
 
 /**
- * Which value of a key merges by itself, and how it is read and changed.
+ * Selects a CRDT within a key and controls how it is read and written.
  *
- * @param path the field of the key, from the outermost name to the innermost: up to 8 names of 1 to
- *     255 bytes; empty: the key's own value
- * @param ttl how long the value lives if a change creates it; empty: as the bucket says
- * @param read how to read; empty: the default of the client
- * @param write how to write, but for the request id, which each change has of its own; empty: the
- *     default of the client
+ * @param path the field path, outermost name first: up to 8 names of 1 to 255 bytes each, or empty
+ *     for the key's own value
+ * @param ttl the TTL that applies if a change creates the value, or empty for the bucket's default
+ * @param read the read options, or empty for the client's defaults
+ * @param write the write options, or empty for the client's defaults; the request ID is ignored
+ *     because each change gets its own
  */
 public record DataTypeOptions(
     List<String> path,
@@ -20,19 +20,18 @@ public record DataTypeOptions(
     Optional<ReadOptions> read,
     Optional<WriteOptions> write) {
 
-  /** The key's own value, and the rest as the bucket and the client say. */
+  /** Selects the key's own value and uses the bucket's and the client's defaults. */
   public static final DataTypeOptions DEFAULT =
       new DataTypeOptions(List.of(), Optional.empty(), Optional.empty(), Optional.empty());
 
   public DataTypeOptions {
-    // Copies the path.
     path = List.copyOf(path);
   }
 
   /**
-   * Chooses a field of the key.
+   * Selects a field of the key.
    *
-   * @param path its names, from the outermost to the innermost
+   * @param path the field names, outermost first
    * @return the options
    */
   public static DataTypeOptions at(String... path) {
@@ -40,30 +39,30 @@ public record DataTypeOptions(
   }
 
   /**
-   * Says how long the value lives if a change creates it.
+   * Sets the TTL that applies if a change creates the value.
    *
    * @param time the time to live
-   * @return these options, but for that
+   * @return a copy of these options with the new setting
    */
   public DataTypeOptions withTtl(Duration time) {
     return new DataTypeOptions(path, Optional.of(time), read, write);
   }
 
   /**
-   * Says how to read.
+   * Sets the read options.
    *
-   * @param options in place of the default of the client
-   * @return these options, but for that
+   * @param options the options to use instead of the client's defaults
+   * @return a copy of these options with the new setting
    */
   public DataTypeOptions withRead(ReadOptions options) {
     return new DataTypeOptions(path, ttl, Optional.of(options), write);
   }
 
   /**
-   * Says how to write.
+   * Sets the write options.
    *
-   * @param options in place of the default of the client
-   * @return these options, but for that
+   * @param options the options to use instead of the client's defaults
+   * @return a copy of these options with the new setting
    */
   public DataTypeOptions withWrite(WriteOptions options) {
     return new DataTypeOptions(path, ttl, read, Optional.of(options));

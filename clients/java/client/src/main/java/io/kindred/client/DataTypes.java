@@ -1,8 +1,8 @@
 package io.kindred.client;
 
 /**
- * A key, or one field of it, whose value merges by itself. Each method names a type; a change makes
- * a value of that type where there is none. Changes need no read before them and leave no siblings.
+ * A key, or one field of a key, that holds a CRDT. Each method selects a type, and the first change
+ * creates the value. Changes don't require a prior read and never create siblings.
  */
 public final class DataTypes {
 
@@ -13,31 +13,32 @@ public final class DataTypes {
   }
 
   /**
-   * A counter.
+   * Returns a counter.
    *
-   * @return the counter; keep it, because it sends together what many add at the same time
+   * @return the counter; reuse it, because it batches concurrent additions
    */
   public Counter counter() {
     return new Counter(async.counter());
   }
 
   /**
-   * A counter of which everything counts once, however often the client has to send it. It is for
-   * buckets with {@code conflict_policy: linearizable}.
+   * Returns a counter that applies each addition exactly once, even if the client retries it. The
+   * bucket must have {@code conflict_policy: linearizable}.
    *
-   * <p>When an addition fails with {@link WriteOutcome#UNKNOWN} or {@link
-   * WriteOutcome#NOT_APPLIED}, it does not count once a later one has succeeded. Only after {@link
-   * ErrorReason#WRITER_EXPIRED} may earlier additions with the outcome UNKNOWN count. {@link
-   * WriteOutcome#NONE} says that the addition counts, and that the value could not be read.
+   * <p>An addition that fails with {@link WriteOutcome#UNKNOWN} or {@link WriteOutcome#NOT_APPLIED}
+   * is excluded from the total once a later addition succeeds. The exception is {@link
+   * ErrorReason#WRITER_EXPIRED}, after which earlier additions with an unknown outcome may remain
+   * counted. {@link WriteOutcome#NONE} means that the addition was counted, but the new value could
+   * not be read.
    *
-   * @return the counter; keep it, because the counter in the store knows it
+   * @return the counter; reuse it, because the server keeps state for each instance
    */
   public Counter exactCounter() {
     return new Counter(async.exactCounter());
   }
 
   /**
-   * A set of texts.
+   * Returns a set of strings.
    *
    * @return the set
    */
@@ -46,7 +47,7 @@ public final class DataTypes {
   }
 
   /**
-   * A flag.
+   * Returns a boolean flag.
    *
    * @return the flag
    */
@@ -55,7 +56,7 @@ public final class DataTypes {
   }
 
   /**
-   * A value of which the latest assignment stays.
+   * Returns a last-write-wins register.
    *
    * @return the register
    */
@@ -64,7 +65,7 @@ public final class DataTypes {
   }
 
   /**
-   * The largest number that anybody offers.
+   * Returns a value that keeps the largest number offered.
    *
    * @return the maximum
    */
@@ -73,7 +74,7 @@ public final class DataTypes {
   }
 
   /**
-   * The smallest number that anybody offers.
+   * Returns a value that keeps the smallest number offered.
    *
    * @return the minimum
    */

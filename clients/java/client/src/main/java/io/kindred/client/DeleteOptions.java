@@ -3,20 +3,20 @@ package io.kindred.client;
 import java.util.Optional;
 
 /**
- * What a delete supersedes, and how it is written.
+ * Options for a delete.
  *
- * @param causality a context or a blind mode; empty: blind, as the bucket says
- * @param write how to write; empty: the default of the client
+ * @param causality a context or a blind write mode, or empty for the bucket's blind write mode
+ * @param write the write options, or empty for the client's defaults
  */
 public record DeleteOptions(Optional<Causality> causality, Optional<WriteOptions> write) {
 
-  /** Everything as the bucket and the client say. */
+  /** Uses the bucket's and the client's defaults. */
   public static final DeleteOptions DEFAULT = new DeleteOptions(Optional.empty(), Optional.empty());
 
   /**
-   * Says what the delete supersedes.
+   * Sets which versions the delete replaces.
    *
-   * @param superseded a context of the same key, or a blind mode
+   * @param superseded a context of the same key, or a blind write mode
    * @return the options
    */
   public static DeleteOptions replacing(Causality superseded) {
@@ -24,20 +24,20 @@ public record DeleteOptions(Optional<Causality> causality, Optional<WriteOptions
   }
 
   /**
-   * Says what the delete supersedes.
+   * Sets which versions the delete replaces.
    *
-   * @param superseded a context of the same key, or a blind mode
-   * @return these options, but for that
+   * @param superseded a context of the same key, or a blind write mode
+   * @return a copy of these options with the new setting
    */
   public DeleteOptions withCausality(Causality superseded) {
     return new DeleteOptions(Optional.of(superseded), write);
   }
 
   /**
-   * Says how to write.
+   * Sets the write options.
    *
-   * @param options in place of the default of the client
-   * @return these options, but for that
+   * @param options the options to use instead of the client's defaults
+   * @return a copy of these options with the new setting
    */
   public DeleteOptions withWrite(WriteOptions options) {
     return new DeleteOptions(causality, Optional.of(options));

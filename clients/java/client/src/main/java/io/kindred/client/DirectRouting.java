@@ -12,9 +12,9 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Collectors;
 
 /**
- * Sends each key to one of its homes, which saves a hop. Learns the table of a bucket when the
- * bucket is first used, and again when a report is of another layout, at most once a second. Until
- * a table is there, and where no home is connected, any node will do.
+ * Routes each request to a replica of its key, which saves a hop. Fetches a bucket's placement
+ * table on first use, and again (at most once per second) when a response reports a different map
+ * version. Falls back to any node if the table is not loaded or no replica is connected.
  */
 final class DirectRouting {
 
@@ -27,7 +27,7 @@ final class DirectRouting {
     this.engine = engine;
   }
 
-  /** The first home that is connected, or may be in a moment. */
+  /** Returns the first replica that is connected or has just started connecting. */
   Optional<Endpoint> home(Key key) {
     Placement placement = table(key.place().bucket()).placement;
     if (placement == null) {
@@ -39,7 +39,7 @@ final class DirectRouting {
         .findFirst();
   }
 
-  /** Notes of which layout a report was. */
+  /** Refreshes the table if a response reports a different map version. */
   void observe(String bucket, long topologyEpoch) {
     Table table = table(bucket);
     Placement placement = table.placement;
@@ -49,7 +49,7 @@ final class DirectRouting {
     }
   }
 
-  /** The table of a bucket, waited for if it is not known. */
+  /** Returns a bucket's placement table, fetching it if necessary. */
   CompletableFuture<Placement> placement(String bucket) {
     Table table = table(bucket);
     Placement known = table.placement;
@@ -81,7 +81,7 @@ final class DirectRouting {
     return table;
   }
 
-  /** What is known of one bucket. */
+  /** The cached placement table of one bucket. */
   private final class Table {
     private final String bucket;
     private volatile Placement placement;
@@ -97,14 +97,16 @@ final class DirectRouting {
       return System.nanoTime() - askedNanos >= REFRESH_NANOS;
     }
 
-    /** Asks a node, unless that is under way. A failure leaves the old table, or none. */
+    /**
+     * Fetches the table unless a fetch is in flight. A failure keeps the previous table, if any.
+     */
     synchronized CompletableFuture<Placement> fetch() {
       if (!asked || fetching.isDone()) {
         asked = true;
         askedNanos = System.nanoTime();
         fetching = new CompletableFuture<>();
         CompletableFuture<Placement> answer = fetching;
-        // Not in the context of the caller, which may end before the answer comes.
+        // Use the root context, because the caller's may end before the response arrives.
         Context.ROOT.run(
             () ->
                 engine
@@ -115,7 +117,7 @@ final class DirectRouting {
                         Placement::of)
                     .whenComplete((table, error) -> fetched(answer, table, error)));
       }
-      // A copy: whoever cancels it does not cancel it for the others.
+      // Return a copy so that one caller can't cancel the fetch for the others.
       return fetching.copy();
     }
 

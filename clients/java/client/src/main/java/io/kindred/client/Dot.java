@@ -1,11 +1,11 @@
 package io.kindred.client;
 
 /**
- * The name of one write, never used again for another.
+ * The unique identifier of one write.
  *
- * @param replica the random id of the data store of the replica that made the version
- * @param epoch renewed whenever that replica could not prove that it remembered its writes
- * @param counter counts the writes of one key, replica and epoch, from 1
+ * @param replica the random store ID of the replica that created the version
+ * @param epoch changes whenever the replica can't prove that it remembers all of its writes
+ * @param counter the sequence number of the write for this key, replica and epoch, starting at 1
  */
 public record Dot(long replica, long epoch, long counter) implements Comparable<Dot> {
 

@@ -1,11 +1,11 @@
 package io.kindred.client;
 
-/** What a replica must have done with a write before its acknowledgement counts. */
+/** How durably a replica must store a write before its acknowledgment counts. */
 public enum Durability {
-  /** It is in the replica's log, perhaps only in the memory of its operating system. */
+  /** The write is in the replica's log, but possibly only in the OS page cache. */
   BUFFERED,
-  /** At least one of the replicas that acknowledged has forced it to its disk. */
+  /** At least one acknowledging replica has fsynced the write. */
   SYNC_ONE,
-  /** Each acknowledgement that counts came after an fsync. */
+  /** Every acknowledgment that counts was sent after an fsync. */
   SYNC_QUORUM
 }

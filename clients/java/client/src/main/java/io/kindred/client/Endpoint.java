@@ -7,22 +7,22 @@ import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 
 /**
- * One address and the channel to it. gRPC connects again by itself, but its back-off grows to two
- * minutes and cannot be configured: here it is reset each second, so that a node which is back is
- * used again soon.
+ * A node address and its channel. gRPC reconnects automatically, but its backoff grows to two
+ * minutes and is not configurable. This class resets the backoff every second so that a recovered
+ * node is used again quickly.
  */
 final class Endpoint {
 
   private static final long RECONNECT_MILLIS = 1_000;
 
-  /** How long a connection may take before others are asked in its place. */
+  /** How long a connection attempt may take before requests go to other nodes. */
   private static final long CONNECT_NANOS = 1_000_000_000L;
 
   private final String address;
   private final ManagedChannel channel;
   private final ScheduledExecutorService timer;
 
-  /** Since when there is no connection, if there is none. */
+  /** When the current connection attempt started. */
   private volatile long connectingNanos = System.nanoTime();
 
   Endpoint(String address, ManagedChannel channel, ScheduledExecutorService timer) {
@@ -40,7 +40,7 @@ final class Endpoint {
     return channel;
   }
 
-  /** The state of the connection; a channel that rests begins to connect. */
+  /** Returns the connection state, and starts connecting if the channel is idle. */
   ConnectivityState connect() {
     ConnectivityState state = channel.getState(false);
     if (state != ConnectivityState.IDLE) {
@@ -51,8 +51,8 @@ final class Endpoint {
   }
 
   /**
-   * Whether it is connected, or has begun to connect just now. A machine that is gone answers
-   * nothing at all: connecting to it ends late, and begins anew each time.
+   * Returns true if the channel is connected or has just started connecting. A dead host never
+   * responds, so each attempt to connect to it times out slowly and then starts over.
    */
   boolean isNear(long nowNanos) {
     return switch (connect()) {
@@ -89,7 +89,7 @@ final class Endpoint {
           RECONNECT_MILLIS,
           TimeUnit.MILLISECONDS);
     } catch (RejectedExecutionException closed) {
-      // The client is closing, and with it this channel.
+      // The client is closing, which also closes this channel.
     }
   }
 

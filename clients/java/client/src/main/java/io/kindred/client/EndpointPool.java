@@ -13,14 +13,14 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
 
 /**
- * The channels of a client, one for each address. Takes turns between those that are connected, and
- * passes over those that are known to be broken while there are others.
+ * Holds a client's channels, one per address. Selects connected channels round-robin and skips
+ * broken ones as long as there is an alternative.
  */
 final class EndpointPool {
 
   private final List<Endpoint> seeds;
 
-  /** The seeds, and the nodes that direct routing has learned of. */
+  /** The seeds and the nodes that direct routing has discovered. */
   private final Map<String, Endpoint> byAddress = new ConcurrentHashMap<>();
 
   private final Function<String, ManagedChannel> connect;
@@ -37,15 +37,14 @@ final class EndpointPool {
     this.seeds = addresses.stream().distinct().map(this::at).toList();
   }
 
-  /** The endpoint of an address, made if it is new. */
+  /** Returns the endpoint for an address, creating it if necessary. */
   Endpoint at(String address) {
     return byAddress.computeIfAbsent(
         address, name -> new Endpoint(name, connect.apply(name), timer));
   }
 
   /**
-   * Closes the endpoints that direct routing learned of and that have none of these addresses.
-   * Calls that are under way there may end first.
+   * Closes discovered endpoints that are not in the given set. In-flight calls can still finish.
    */
   void retain(Set<String> addresses) {
     for (Endpoint endpoint : byAddress.values()) {
@@ -57,10 +56,10 @@ final class EndpointPool {
   }
 
   /**
-   * Whose turn it is. Where no seed is connected, because their nodes have left the cluster, say,
-   * it is any node that direct routing has learned of.
+   * Returns the next seed in round-robin order. If no seed is connected (for example, because the
+   * seeds left the cluster), returns any node that direct routing has discovered.
    *
-   * @param last where the attempt before was sent, which is taken only if no other will do; or null
+   * @param last the previous attempt's endpoint, which is reused only as a last resort, or null
    */
   Endpoint next(Endpoint last) {
     if (closed) {

@@ -16,10 +16,7 @@ import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 
-/**
- * What all operations of a client share: where to send them, how long they may take, when they are
- * tried again.
- */
+/** The routing, timeout and retry logic that all of a client's operations share. */
 final class Engine {
 
   private final EndpointPool pool;
@@ -48,7 +45,7 @@ final class Engine {
     this.routesDirectly = routesDirectly;
     this.routing = new DirectRouting(this);
     if (routesDirectly) {
-      // The bucket that most use is known soon; others are learned of when they are first named.
+      // Prefetch the default bucket's table. Other tables are fetched on first use.
       routing.placement(Key.DEFAULT_BUCKET);
     }
   }
@@ -69,7 +66,7 @@ final class Engine {
     return Attempts.ofRead(policy, timeoutNow());
   }
 
-  /** Of a stream that has broken off: bounded by time alone. */
+  /** Returns the retry state for an interrupted stream, which is limited only by time. */
   Attempts newStream() {
     return Attempts.ofRead(new RetryPolicy(Integer.MAX_VALUE, policy.random()), timeoutNow());
   }
@@ -78,7 +75,7 @@ final class Engine {
     return Attempts.ofWrite(policy, timeoutNow(), requestId);
   }
 
-  /** The timeout of the client, or less where the caller's gRPC context ends sooner. */
+  /** Returns the client's timeout, capped by the deadline of the caller's gRPC context. */
   Duration timeoutNow() {
     Deadline deadline = Context.current().getDeadline();
     if (deadline == null) {
@@ -88,7 +85,7 @@ final class Engine {
     return left.compareTo(timeout) < 0 ? left : timeout;
   }
 
-  /** How long an update waits after so many lost races, the last of which took this long. */
+  /** Returns an update's backoff, given its lost races and the duration of the last one. */
   Duration raceBackoff(int races, Duration round) {
     return policy.raceBackoff(races, round);
   }
@@ -101,9 +98,9 @@ final class Engine {
   }
 
   /**
-   * Carries a write out.
+   * Executes a write.
    *
-   * @param repeated makes the request of an attempt after one that may have been applied
+   * @param repeated builds the request for a retry after an attempt that may have been applied
    */
   <Q, R, T> CompletableFuture<T> write(
       MethodDescriptor<Q, R> method,
@@ -116,7 +113,7 @@ final class Engine {
         .start();
   }
 
-  /** Begins an operation that may take no longer than this, and ends with the context. */
+  /** Starts an operation that ends at the time limit or when the context is canceled. */
   <T> CompletableFuture<T> within(
       Duration limit, Context context, Supplier<CompletableFuture<T>> operation) {
     Context.CancellableContext limited;
@@ -134,10 +131,10 @@ final class Engine {
   }
 
   /**
-   * Where to send an attempt.
+   * Chooses the endpoint for an attempt.
    *
-   * @param key the key it is for, if it is for one
-   * @param last where the attempt before was sent; null: it is the first
+   * @param key the operation's key, if it has one
+   * @param last the previous attempt's endpoint, or null for the first attempt
    */
   Endpoint choose(Optional<Key> key, Endpoint last) {
     if (routesDirectly && key.isPresent() && last == null) {
@@ -149,7 +146,7 @@ final class Engine {
     return pool.next(last);
   }
 
-  /** Takes note of the layout that a report names. */
+  /** Records the map version that a response reported. */
   void observe(Key key, long topologyEpoch) {
     if (routesDirectly) {
       routing.observe(key.place().bucket(), topologyEpoch);
@@ -157,8 +154,8 @@ final class Engine {
   }
 
   /**
-   * Runs a task later, or as soon as the context is cancelled: on the executor of the client, in
-   * that context, once.
+   * Runs a task once, after a delay or as soon as the context is canceled. The task runs in that
+   * context on the client's executor.
    *
    * @return false if the client is closed
    */
@@ -182,12 +179,12 @@ final class Engine {
     return true;
   }
 
-  /** Runs a task on the executor of the client. */
+  /** Runs a task on the client's executor. */
   void execute(Runnable task) {
     try {
       executor.execute(task);
     } catch (RejectedExecutionException closed) {
-      // The client was closed meanwhile: the task finds that out, and tells who waits.
+      // The client is closed. Run the task inline so that it fails the waiting caller.
       task.run();
     }
   }
@@ -198,7 +195,7 @@ final class Engine {
 
   void close() {
     pool.close();
-    // Not at once: operations that wait for their next attempt are told then.
+    // Let scheduled retries run, so that their operations fail instead of hanging.
     timer.shutdown();
     ownedExecutor.ifPresent(ExecutorService::shutdown);
   }

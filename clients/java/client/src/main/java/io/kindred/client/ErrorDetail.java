@@ -5,21 +5,21 @@ import java.util.List;
 import java.util.Optional;
 
 /**
- * What the server knows about a failure.
+ * The server's description of a failure.
  *
  * @param reason why the call failed
- * @param writeOutcome what became of the write in this attempt; {@link WriteOutcome#NONE} for reads
- * @param safeToRetry whether the very same message may be sent again without a second effect
- * @param retryAfter how long to wait before that
- * @param required how many replicas the level needs; 0: does not apply
+ * @param writeOutcome the write outcome of this attempt; {@link WriteOutcome#NONE} for reads
+ * @param safeToRetry whether the identical request can be resent without being applied twice
+ * @param retryAfter how long to wait before retrying
+ * @param required how many replicas the consistency level requires, or 0 if not applicable
  * @param alive how many replicas of the key were up
- * @param answered how many replicas had answered
+ * @param answered how many replicas responded
  * @param failures the replicas that failed, and why
- * @param topologyEpoch the version of the layout that the coordinator used; 0: does not apply
- * @param context what is stored, for a put that resolves; with TOO_MANY_SIBLINGS, CONFLICT,
- *     KEY_EXISTS, and with TYPE_MISMATCH for a delete
- * @param field the path of the argument that was not accepted, for example {@code key.key}; else
- *     empty
+ * @param topologyEpoch the map version that the coordinator used, or 0 if not applicable
+ * @param context the context of the stored versions, for a put that resolves them; set for
+ *     TOO_MANY_SIBLINGS, CONFLICT and KEY_EXISTS, and for TYPE_MISMATCH so that you can delete the
+ *     key
+ * @param field the path of the rejected argument, such as {@code key.key}, or empty
  */
 public record ErrorDetail(
     ErrorReason reason,
@@ -35,7 +35,6 @@ public record ErrorDetail(
     String field) {
 
   public ErrorDetail {
-    // Copies the list.
     failures = List.copyOf(failures);
   }
 }

@@ -1,60 +1,60 @@
 package io.kindred.client;
 
-/** Why the server refused or failed a call: finer than the gRPC code, and stable. */
+/**
+ * Why the server rejected or failed a request. Reasons are stable and more specific than gRPC
+ * codes.
+ */
 public enum ErrorReason {
-  /** The server gave none, or one that this version of the client does not know: go by the code. */
+  /** The reason is missing or unknown to this client version. Use the gRPC code instead. */
   UNSPECIFIED,
-  /** Too few replicas are up for the level; known before anything was sent. */
+  /** Too few replicas are up for the consistency level. Nothing was sent to them. */
   NOT_ENOUGH_REPLICAS,
-  /** The replicas were asked, and too few answered in time. */
+  /** Too few replicas responded in time. */
   QUORUM_TIMEOUT,
-  /** So many replicas failed that the level cannot be met any more. */
+  /** Too many replicas failed for the consistency level to be met. */
   REPLICA_FAILURE,
-  /** No replica that answered has what the context says was seen. */
+  /** No responding replica has the versions that the context covers. */
   CONTEXT_NOT_REACHED,
-  /** The context is damaged, too long, or of another key or cluster. */
+  /** The context is corrupt or too long, or belongs to another key or cluster. */
   CONTEXT_INVALID,
-  /** The key holds several versions, and the caller asked for one or touched them. */
+  /** The key has siblings, and the request was a touch or required a single version. */
   CONFLICT,
-  /** The key holds as many siblings as its bucket allows. */
+  /** The key has reached its bucket's sibling limit. */
   TOO_MANY_SIBLINGS,
-  /** The request id was used before, for another write. */
+  /** The request ID was already used for a different write. */
   REQUEST_ID_REUSED,
-  /** Something exceeds its limit, which {@link ErrorDetail#field()} names. */
+  /** The argument that {@link ErrorDetail#field()} names exceeds its limit. */
   TOO_LARGE,
-  /** The node has as much work as it takes. */
+  /** The node is overloaded. */
   NODE_OVERLOADED,
-  /** The disk of the node is full. */
+  /** The node's disk is full. */
   DISK_FULL,
-  /** The key holds a value, and the write asked to be refused then. */
+  /** The key has a value, and the write required it to be absent. */
   KEY_EXISTS,
-  /** Another argument is not allowed; {@link ErrorDetail#field()} names it. */
+  /** The argument that {@link ErrorDetail#field()} names is invalid. */
   INVALID_REQUEST,
-  /** The configuration of the cluster has no such bucket. */
+  /** The bucket does not exist. */
   BUCKET_UNKNOWN,
   /** The node is shutting down. */
   NODE_DRAINING,
-  /** A disk operation failed, or what is stored is damaged. */
+  /** A disk operation failed, or the stored data is corrupt. */
   STORAGE_FAILED,
-  /** A proxy repeated a write that has no request id. */
+  /** A proxy retried a write that has no request ID. */
   RETRY_UNSAFE,
-  /** The node remembers no operation of this id. */
+  /** The node has no operation with this ID. */
   OPERATION_UNKNOWN,
-  /** An operation of this kind runs on the node already. */
+  /** An operation of this kind is already running on the node. */
   OPERATION_RUNNING,
-  /**
-   * The key holds a value that merges by itself, and the operation is for one that was put, or the
-   * other way round.
-   */
+  /** The key holds a CRDT and the operation requires a plain value, or vice versa. */
   TYPE_MISMATCH,
-  /** So many writes of the key raced that this one was not decided in time. */
+  /** The write was not decided in time because of contention on the key. */
   CONTENTION,
-  /** The write was sent again too late to know whether the first attempt was applied. */
+  /** The retry came too late to determine whether the first attempt was applied. */
   REQUEST_FORGOTTEN,
-  /** An exact counter does not know this client any more. */
+  /** An exact counter has discarded its state for this writer. */
   WRITER_EXPIRED,
-  /** A resume token is damaged, or of other keys or another cluster. Begin again without one. */
+  /** The resume token is corrupt or belongs to another range or cluster. Restart without it. */
   RESUME_INVALID,
-  /** Not all members run the release that the request needs. */
+  /** Some members don't yet run the release that the request requires. */
   NOT_READY
 }

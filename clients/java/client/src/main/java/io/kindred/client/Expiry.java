@@ -4,45 +4,43 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.Objects;
 
-/** When a value expires. */
+/** The expiration of a value. */
 public sealed interface Expiry {
 
   /**
-   * A span after the write.
+   * Expires the value a fixed time after the write.
    *
-   * @param ttl by the clock of the coordinating node: more than zero, at most 100 years
+   * @param ttl a positive duration of at most 100 years, measured by the coordinator's clock
    */
   record After(Duration ttl) implements Expiry {
     public After {
-      // Checks that the span is longer than nothing.
       if (ttl.isNegative() || ttl.isZero()) {
-        throw new IllegalArgumentException("a time to live is more than zero, not " + ttl);
+        throw new IllegalArgumentException("ttl must be positive, got " + ttl);
       }
     }
   }
 
   /**
-   * A moment.
+   * Expires the value at an absolute time.
    *
-   * @param time from 1970 to 100 years ahead; once it is past, the key reads as absent
+   * @param time a time between 1970 and 100 years from now, after which the key reads as absent
    */
   record At(Instant time) implements Expiry {
     public At {
-      // Checks that the time is not null.
       Objects.requireNonNull(time, "time");
     }
   }
 
-  /** As the value that a put supersedes; of several, the latest. For puts. */
+  /** Keeps the latest expiration of the values that a put replaces. Valid only for puts. */
   record Keep() implements Expiry {}
 
-  /** Not at all. For touches. */
+  /** Removes the expiration. Valid only for touches. */
   record Never() implements Expiry {}
 
   /**
-   * A span after the write.
+   * Expires the value a fixed time after the write.
    *
-   * @param ttl more than zero, at most 100 years
+   * @param ttl a positive duration of at most 100 years
    * @return the expiry
    */
   static Expiry after(Duration ttl) {
@@ -50,9 +48,9 @@ public sealed interface Expiry {
   }
 
   /**
-   * A moment.
+   * Expires the value at an absolute time.
    *
-   * @param time from 1970 to 100 years ahead
+   * @param time a time between 1970 and 100 years from now
    * @return the expiry
    */
   static Expiry at(Instant time) {
@@ -60,8 +58,8 @@ public sealed interface Expiry {
   }
 
   /**
-   * As the value that the put supersedes. A merge of siblings without it lives for ever, or as long
-   * as the bucket says.
+   * Keeps the expiration of the value that the put replaces. Without this option, merged siblings
+   * get the bucket's default TTL, or never expire if it has none.
    *
    * @return the expiry
    */
@@ -70,7 +68,7 @@ public sealed interface Expiry {
   }
 
   /**
-   * Not at all.
+   * Removes the expiration.
    *
    * @return the expiry
    */

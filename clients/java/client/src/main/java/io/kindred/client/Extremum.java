@@ -2,7 +2,7 @@ package io.kindred.client;
 
 import java.util.OptionalLong;
 
-/** The largest, or the smallest, number that anybody offered. */
+/** A CRDT that keeps the largest or smallest number that any client has offered. */
 public final class Extremum {
 
   private final AsyncExtremum async;
@@ -12,21 +12,21 @@ public final class Extremum {
   }
 
   /**
-   * Takes a number into account.
+   * Offers a number, which is kept if it is the new maximum or minimum.
    *
-   * @param number the number
-   * @return the largest, or the smallest, then
-   * @throws KindredException if it fails
+   * @param number the number to offer
+   * @return the resulting maximum or minimum
+   * @throws KindredException if the operation fails
    */
   public long offer(long number) {
     return Blocking.call(() -> async.offer(number));
   }
 
   /**
-   * Reads the number.
+   * Reads the current maximum or minimum.
    *
-   * @return empty where nobody has offered one
-   * @throws KindredException if it fails
+   * @return the number, or empty if none has been offered
+   * @throws KindredException if the operation fails
    */
   public OptionalLong value() {
     return Blocking.call(() -> async.value());

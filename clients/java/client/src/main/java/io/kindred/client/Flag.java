@@ -1,6 +1,6 @@
 package io.kindred.client;
 
-/** On or off. Enabling wins over a disabling that had not seen it. */
+/** A boolean CRDT. Enabling the flag wins over a concurrent disable. */
 public final class Flag {
 
   private final AsyncFlag async;
@@ -12,8 +12,8 @@ public final class Flag {
   /**
    * Enables the flag.
    *
-   * @return whether it is enabled then
-   * @throws KindredException if it fails
+   * @return whether the flag is enabled after the change
+   * @throws KindredException if the operation fails
    */
   public boolean enable() {
     return Blocking.call(() -> async.enable());
@@ -22,8 +22,8 @@ public final class Flag {
   /**
    * Disables the flag.
    *
-   * @return whether it is enabled then, because somebody else has enabled it meanwhile
-   * @throws KindredException if it fails
+   * @return true if the flag is still enabled because of a concurrent enable
+   * @throws KindredException if the operation fails
    */
   public boolean disable() {
     return Blocking.call(() -> async.disable());
@@ -32,8 +32,8 @@ public final class Flag {
   /**
    * Reads the flag.
    *
-   * @return false where nobody has enabled it
-   * @throws KindredException if it fails
+   * @return whether the flag is enabled; false if it does not exist
+   * @throws KindredException if the operation fails
    */
   public boolean isEnabled() {
     return Blocking.call(() -> async.isEnabled());

@@ -7,8 +7,8 @@ import java.util.OptionalLong;
 import java.util.function.Function;
 
 /**
- * The state of one key: one version, several that raced, or none. Whatever it is, its context
- * covers it: give that to the next write of the key.
+ * The state of a key: one version, several concurrent versions, or none. In every case, pass the
+ * result's context to the next write of the key.
  *
  * <pre>{@code
  * GetResult result = client.get(key);
@@ -24,41 +24,42 @@ import java.util.function.Function;
 public sealed interface GetResult permits GetResult.Found, GetResult.Conflict, GetResult.Absent {
 
   /**
-   * What this answer covers, deletions included.
+   * Returns a context that covers this result, including deletions.
    *
    * @return the context for the next write, or for {@link ReadOptions.Builder#minContext}
    */
   CausalContext context();
 
   /**
-   * How the answer came about.
+   * Returns details of how the read was executed.
    *
-   * @return the report of the coordinator
+   * @return the coordinator's report
    */
   ReadReport report();
 
   /**
-   * Names this state of the key, and grows with every write, also over deletions.
+   * Returns the key's revision, which increases with every write, even across deletions.
    *
-   * @return empty if the bucket is not linearizable; 0 if the key was never written
+   * @return the revision; 0 if the key was never written, or empty if the bucket is not
+   *     linearizable
    */
   OptionalLong revision();
 
   /**
-   * All versions of the answer.
+   * Returns all versions in the result.
    *
-   * @return one if found, several that raced, sorted by dot, or none
+   * @return the versions, sorted by dot; empty if the key is absent
    */
   List<Version> versions();
 
   /**
-   * Goes on with whichever of the three it is.
+   * Applies the function that matches the kind of result.
    *
-   * @param <T> what comes of it
-   * @param found for one version
-   * @param conflict for several
-   * @param absent for none
-   * @return what the function returned
+   * @param <T> the return type
+   * @param found called if there is one version
+   * @param conflict called if there are siblings
+   * @param absent called if the key is absent
+   * @return the function's result
    */
   default <T> T fold(
       Function<? super Found, ? extends T> found,
@@ -74,37 +75,36 @@ public sealed interface GetResult permits GetResult.Found, GetResult.Conflict, G
   }
 
   /**
-   * There is one version, or {@link ConflictMode#PICK_LATEST} chose it.
+   * The key has one version, or {@link ConflictMode#PICK_LATEST} selected one.
    *
    * @param version the version, which holds a value
-   * @param context covers all that is stored
-   * @param report how the answer came about
-   * @param revision names this state of the key; empty: the bucket is not linearizable
+   * @param context a context that covers all stored versions
+   * @param report details of how the read was executed
+   * @param revision the key's revision, or empty if the bucket is not linearizable
    */
   record Found(Version version, CausalContext context, ReadReport report, OptionalLong revision)
       implements GetResult {
     public Found {
-      // Checks that there is a value.
-      version.value().orElseThrow(() -> new IllegalArgumentException("a deletion is not found"));
+      version.value().orElseThrow(() -> new IllegalArgumentException("the version must have a value"));
       Objects.requireNonNull(context, "context");
       Objects.requireNonNull(report, "report");
     }
 
     /**
-     * What was found in a bucket that is not linearizable.
+     * Creates a result for a bucket that is not linearizable.
      *
      * @param version the version, which holds a value
-     * @param context covers all that is stored
-     * @param report how the answer came about
+     * @param context a context that covers all stored versions
+     * @param report details of how the read was executed
      */
     public Found(Version version, CausalContext context, ReadReport report) {
       this(version, context, report, OptionalLong.empty());
     }
 
     /**
-     * The value.
+     * Returns the value.
      *
-     * @return the value of the version
+     * @return the version's value
      */
     public Value value() {
       return version.value().orElseThrow();
@@ -117,16 +117,16 @@ public sealed interface GetResult permits GetResult.Found, GetResult.Conflict, G
   }
 
   /**
-   * Several versions raced. Merge them, and put the result with the context.
+   * The key has concurrent versions. Merge them and put the result with this context.
    *
-   * @param versions sorted by dot; at least one has a value, some may be deletions
-   * @param context covers all of them
-   * @param report how the answer came about
+   * @param versions the siblings, sorted by dot; at least one has a value, and some may be
+   *     deletions
+   * @param context a context that covers all siblings
+   * @param report details of how the read was executed
    */
   record Conflict(List<Version> versions, CausalContext context, ReadReport report)
       implements GetResult {
     public Conflict {
-      // Copies the versions.
       versions = List.copyOf(versions);
       Objects.requireNonNull(context, "context");
       Objects.requireNonNull(report, "report");
@@ -138,7 +138,7 @@ public sealed interface GetResult permits GetResult.Found, GetResult.Conflict, G
     }
 
     /**
-     * The values that raced, without the deletions.
+     * Returns the siblings' values, excluding deletions.
      *
      * @return at least one value
      */
@@ -148,25 +148,24 @@ public sealed interface GetResult permits GetResult.Found, GetResult.Conflict, G
   }
 
   /**
-   * Never written, deleted or expired.
+   * The key was never written, was deleted, or has expired.
    *
-   * @param context covers the deletion, if there is one: a put with it supersedes that
-   * @param report how the answer came about
-   * @param revision names this state of the key; empty: the bucket is not linearizable
+   * @param context a context that covers the deletion, if any, so that a put can replace it
+   * @param report details of how the read was executed
+   * @param revision the key's revision, or empty if the bucket is not linearizable
    */
   record Absent(CausalContext context, ReadReport report, OptionalLong revision)
       implements GetResult {
     public Absent {
-      // Checks that nothing is null.
       Objects.requireNonNull(context, "context");
       Objects.requireNonNull(report, "report");
     }
 
     /**
-     * Absence in a bucket that is not linearizable.
+     * Creates a result for a bucket that is not linearizable.
      *
-     * @param context covers the deletion, if there is one
-     * @param report how the answer came about
+     * @param context a context that covers the deletion, if any
+     * @param report details of how the read was executed
      */
     public Absent(CausalContext context, ReadReport report) {
       this(context, report, OptionalLong.empty());

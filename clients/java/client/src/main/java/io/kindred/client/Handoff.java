@@ -1,9 +1,9 @@
 package io.kindred.client;
 
-/** Whether a write counts nodes that stand in for replicas that are away. */
+/** Whether fallback nodes count toward a write's consistency level. */
 public enum Handoff {
-  /** Only replicas count: what a reader at QUORUM relies on. */
+  /** Only replicas count. QUORUM reads rely on this to see the write. */
   STRICT,
-  /** A hint that another node has stored durably counts as well (Dynamo's sloppy quorum). */
+  /** A hint that a fallback node has stored durably also counts (Dynamo's sloppy quorum). */
   SLOPPY
 }

@@ -9,13 +9,13 @@ import java.util.concurrent.CompletionException;
 /**
  * A lock that is held until it is closed or lost.
  *
- * <p>No clock of another machine counts: the holder stops working so long after it sent the last
- * touch that succeeded, and the key expires later than that, because the servers count from when
- * that touch came.
+ * <p>The lock does not depend on synchronized clocks. The holder measures the TTL from when it sent
+ * its last successful touch. The servers measure it from when that touch arrived, so the key always
+ * expires later.
  */
 public final class HeldLock implements AutoCloseable {
 
-  /** Somebody has written the key since: the lock is no longer the holder's. */
+  /** Errors that mean that another client has written the key, so the lock is lost. */
   private static final Set<ErrorReason> OVER =
       Set.of(ErrorReason.CONFLICT, ErrorReason.REQUEST_FORGOTTEN);
 
@@ -26,7 +26,7 @@ public final class HeldLock implements AutoCloseable {
   private final CausalContext context;
   private final long token;
 
-  /** So long after the last touch that succeeded comes the next, so that two may fail. */
+  /** The delay between a successful touch and the next one. It leaves time for two failures. */
   private final Duration interval;
 
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
@@ -50,9 +50,9 @@ public final class HeldLock implements AutoCloseable {
   }
 
   /**
-   * Greater than that of every earlier holder. Give it to whatever the lock protects, and let that
-   * refuse any token smaller than one it has seen: a process that stood still does not know yet
-   * that its time is over.
+   * Returns the fencing token, which is greater than that of every previous holder. Pass it to the
+   * protected resource, and have the resource reject any token that is smaller than one it has
+   * seen. This guards against a paused process that doesn't know that its lease has expired.
    *
    * @return the fencing token
    */
@@ -61,28 +61,28 @@ public final class HeldLock implements AutoCloseable {
   }
 
   /**
-   * Whether nobody else can hold the lock at this moment.
+   * Returns whether the lock is still held exclusively.
    *
-   * @return false once it is lost or closed
+   * @return false once the lock is lost or closed
    */
   public boolean isHeld() {
     return !ended.isDone() && System.nanoTime() - untilNanos < 0;
   }
 
   /**
-   * Tells when to stop the work that needs the lock.
+   * Returns a future that signals when to stop the work that requires the lock.
    *
-   * @return done when the lock is lost or closed
+   * @return a future that completes when the lock is lost or closed
    */
   public CompletableFuture<Void> lost() {
     return ended.copy();
   }
 
   /**
-   * Lets others have the lock. Harmless if it was lost. If it fails, the lock frees itself after
-   * its {@linkplain KindredLock#withTtl time}.
+   * Releases the lock. This is safe even if the lock was lost. If the release fails, the lock
+   * expires after its {@linkplain KindredLock#withTtl TTL}.
    *
-   * @throws KindredException if it fails
+   * @throws KindredException if the operation fails
    */
   @Override
   public void close() {
@@ -90,9 +90,9 @@ public final class HeldLock implements AutoCloseable {
   }
 
   /**
-   * Lets others have the lock, as {@link #close()} does.
+   * Releases the lock asynchronously. See {@link #close()}.
    *
-   * @return done when others can have it
+   * @return a future that completes when the lock is released
    */
   public CompletableFuture<Void> releaseAsync() {
     ended.complete(null);
@@ -109,7 +109,7 @@ public final class HeldLock implements AutoCloseable {
             });
   }
 
-  /** Touches the key in time, again and again, until the lock is closed or lost. */
+  /** Renews the lease periodically until the lock is closed or lost. */
   void keep() {
     touchIn(Duration.ofNanos(untilNanos - System.nanoTime()).minus(ttl).plus(interval));
   }
@@ -146,7 +146,7 @@ public final class HeldLock implements AutoCloseable {
             });
   }
 
-  /** Prolongs the lock, and tells whether it is still held. */
+  /** Renews the lease and returns whether the lock is still held. */
   CompletableFuture<Boolean> touch(Duration limit) {
     long sentNanos = System.nanoTime();
     TouchOptions options =

@@ -3,11 +3,11 @@ package io.kindred.client;
 import java.util.Objects;
 
 /**
- * Names one record: a key inside a bucket, or inside a group of keys in it.
+ * Identifies a record by its bucket, optional key group, and key.
  *
- * @param bucket the bucket, which the configuration of the cluster must name; {@code bucket/group}
- *     means a group in it, which may have more slashes
- * @param key the key inside the bucket: 1 to 1,024 bytes of any content
+ * @param bucket the name of an existing bucket, or {@code bucket/group} for a key group; the group
+ *     name may contain slashes
+ * @param key the key within the bucket: 1 to 1,024 arbitrary bytes
  */
 public record Key(String bucket, Bytes key) {
 
@@ -15,7 +15,7 @@ public record Key(String bucket, Bytes key) {
   public static final String DEFAULT_BUCKET = "default";
 
   public Key {
-    // Checks that nothing is null. An empty bucket is the default one.
+    // An empty bucket name means the default bucket.
     Objects.requireNonNull(bucket, "bucket");
     Objects.requireNonNull(key, "key");
     bucket = bucket.isEmpty() || bucket.startsWith("/") ? DEFAULT_BUCKET + bucket : bucket;
@@ -26,22 +26,22 @@ public record Key(String bucket, Bytes key) {
   }
 
   /**
-   * Names a record by text.
+   * Creates a key from a string.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
-   * @return its name
+   * @param key the key, which is encoded as UTF-8
+   * @return the key
    */
   public static Key of(String bucket, String key) {
     return new Key(bucket, Bytes.utf8(key));
   }
 
   /**
-   * Names a record by bytes.
+   * Creates a key from bytes.
    *
    * @param bucket the bucket
    * @param key the key, which is copied
-   * @return its name
+   * @return the key
    */
   public static Key of(String bucket, byte[] key) {
     return new Key(bucket, Bytes.copyOf(key));

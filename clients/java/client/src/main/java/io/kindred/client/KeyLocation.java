@@ -3,23 +3,22 @@ package io.kindred.client;
 import java.util.List;
 
 /**
- * Where a key lives, as this client computes it from the table of homes.
+ * The location of a key, which the client computes from the placement table.
  *
- * @param token its place on the ring, an unsigned number
- * @param partition its partition: the top bits of the token
- * @param homes the ids of the nodes that hold it, best first
+ * @param token the key's position on the ring, as an unsigned number
+ * @param partition the key's partition, which is the top bits of the token
+ * @param homes the node IDs of the key's replicas, in preference order
  */
 public record KeyLocation(long token, int partition, List<String> homes) {
 
   public KeyLocation {
-    // Copies the list.
     homes = List.copyOf(homes);
   }
 
   /**
-   * The token as people and other programs write it.
+   * Returns the token in the hexadecimal format that other Kindred tools use.
    *
-   * @return 16 lower-case hexadecimal digits
+   * @return 16 lowercase hexadecimal digits
    */
   public String tokenHex() {
     return String.format("%016x", token);

@@ -3,18 +3,16 @@ package io.kindred.client;
 import java.util.Objects;
 
 /**
- * Some keys of a bucket, or of a group in it.
+ * A range of keys in a bucket or key group.
  *
- * @param bucket the bucket, which means its keys without a group; {@code bucket/group}: those of
- *     the group
- * @param prefix only keys that begin with this; no bytes: all
- * @param start only this key and those after it, byte by byte; no bytes: from the first
- * @param end only keys before this one; no bytes: to the last
+ * @param bucket a bucket name for its ungrouped keys, or {@code bucket/group} for a key group
+ * @param prefix the required key prefix, or empty for any
+ * @param start the inclusive lower bound in byte order, or empty for none
+ * @param end the exclusive upper bound, or empty for none
  */
 public record KeyRange(String bucket, Bytes prefix, Bytes start, Bytes end) {
 
   public KeyRange {
-    // Checks that nothing is null.
     Objects.requireNonNull(bucket, "bucket");
     Objects.requireNonNull(prefix, "prefix");
     Objects.requireNonNull(start, "start");
@@ -22,20 +20,20 @@ public record KeyRange(String bucket, Bytes prefix, Bytes start, Bytes end) {
   }
 
   /**
-   * All keys of a bucket that have no group, or all of a group.
+   * Selects all ungrouped keys of a bucket, or all keys of a group.
    *
    * @param bucket the bucket, or {@code bucket/group}
-   * @return a range without bounds
+   * @return an unbounded range
    */
   public static KeyRange all(String bucket) {
     return new KeyRange(bucket, Bytes.EMPTY, Bytes.EMPTY, Bytes.EMPTY);
   }
 
   /**
-   * The keys that begin with a text.
+   * Selects the keys that start with a prefix.
    *
    * @param bucket the bucket, or {@code bucket/group}
-   * @param prefix what they begin with, in UTF-8
+   * @param prefix the prefix, which is encoded as UTF-8
    * @return the range
    */
   public static KeyRange prefix(String bucket, String prefix) {
@@ -46,7 +44,7 @@ public record KeyRange(String bucket, Bytes prefix, Bytes start, Bytes end) {
     Place place = Place.of(bucket);
     return io.kindred.v1.KeyRange.newBuilder()
         .setBucket(place.bucket())
-        // No bytes stand for the keys without a group.
+        // An empty group selects the ungrouped keys.
         .setGroup(place.group())
         .setPrefix(prefix.toByteString())
         .setStart(start.toByteString())

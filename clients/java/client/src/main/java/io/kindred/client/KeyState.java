@@ -5,11 +5,11 @@ import io.kindred.v1.MergedValue;
 import java.util.Optional;
 
 /**
- * A key with what it holds: one of the two.
+ * A key and its state. Exactly one of {@code result} and {@code merged} is present.
  *
- * @param key which
- * @param result what {@link KindredClient#get(Key)} answers, with a report that says nothing
- * @param merged a counter, a set or another value that merges by itself, as the API describes it
+ * @param key the key
+ * @param result the result that {@link KindredClient#get(Key)} would return, with an empty report
+ * @param merged the CRDT value, such as a counter or set, as a protocol message
  */
 public record KeyState(Key key, Optional<GetResult> result, Optional<MergedValue> merged) {
 

@@ -16,16 +16,16 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
 /**
- * The client whose operations answer with futures.
+ * An asynchronous Kindred client whose operations return futures.
  *
- * <p>A future fails with a {@link KindredException}. Cancelling it ends the call; a write that is
- * cancelled may have been applied, unless it was not sent yet. Operations also end with the {@link
- * io.grpc.Context} in which they were begun, and at its deadline.
+ * <p>A future fails with a {@link KindredException}. Canceling a future cancels the RPC, but a
+ * write that was already sent may still be applied. Operations also inherit cancellation and the
+ * deadline from the {@link io.grpc.Context} in which they start.
  *
- * <p>Futures are completed on the executor of the client. What depends on them should not block
- * there; use the {@code Async} methods of {@link CompletableFuture} with an executor of your own.
+ * <p>Futures complete on the client's executor, so dependent stages should not block. For blocking
+ * work, use the {@code Async} methods of {@link CompletableFuture} with your own executor.
  *
- * <p>Instances are made by {@link KindredClient#builder()}, and safe for use by many threads.
+ * <p>Create instances with {@link KindredClient#builder()}. They are thread-safe.
  */
 public final class KindredAsyncClient implements AutoCloseable {
 
@@ -46,9 +46,9 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * The blocking view of this client.
+   * Returns a blocking view of this client.
    *
-   * @return a client that shares the connections; closing either closes both
+   * @return a client that shares this client's connections; closing either closes both
    */
   public KindredClient blocking() {
     return new KindredClient(this);
@@ -59,10 +59,10 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * Reads a key, as the client reads by default.
+   * Reads a key with the client's default options.
    *
-   * @param key which
-   * @return its state
+   * @param key the key
+   * @return the key's state
    */
   public CompletableFuture<GetResult> get(Key key) {
     return get(key, defaultRead);
@@ -71,9 +71,9 @@ public final class KindredAsyncClient implements AutoCloseable {
   /**
    * Reads a key.
    *
-   * @param key which
-   * @param options how, in place of the default of the client
-   * @return its state
+   * @param key the key
+   * @param options the options to use instead of the client's defaults
+   * @return the key's state
    */
   public CompletableFuture<GetResult> get(Key key, ReadOptions options) {
     return engine.read(
@@ -87,11 +87,11 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * Stores a value blindly, as the bucket says.
+   * Stores a value without a context, using the bucket's blind write mode.
    *
-   * @param key where
-   * @param value what
-   * @return the name of the write, and the context for the next
+   * @param key the key
+   * @param value the value to store
+   * @return the write's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> put(Key key, Value value) {
     return put(key, value, PutOptions.DEFAULT);
@@ -100,10 +100,11 @@ public final class KindredAsyncClient implements AutoCloseable {
   /**
    * Stores a value.
    *
-   * @param key where
-   * @param value what
-   * @param superseded what it supersedes: the context of an answer, or a blind mode
-   * @return the name of the write, and the context for the next
+   * @param key the key
+   * @param value the value to store
+   * @param superseded the versions to replace: a context from an earlier response, or a blind write
+   *     mode
+   * @return the write's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> put(Key key, Value value, Causality superseded) {
     return put(key, value, PutOptions.replacing(superseded));
@@ -112,10 +113,10 @@ public final class KindredAsyncClient implements AutoCloseable {
   /**
    * Stores a value.
    *
-   * @param key where
-   * @param value what
-   * @param options what it supersedes, when it expires, how it is written
-   * @return the name of the write, and the context for the next
+   * @param key the key
+   * @param value the value to store
+   * @param options the causality, expiration and write options
+   * @return the write's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> put(Key key, Value value, PutOptions options) {
     WriteOptions write = options.write().orElse(defaultWrite).identified();
@@ -132,10 +133,10 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * Deletes a key blindly, as the bucket says.
+   * Deletes a key without a context, using the bucket's blind write mode.
    *
-   * @param key which
-   * @return the name of the deletion, and the context for the next write
+   * @param key the key
+   * @return the deletion's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> delete(Key key) {
     return delete(key, DeleteOptions.DEFAULT);
@@ -144,20 +145,21 @@ public final class KindredAsyncClient implements AutoCloseable {
   /**
    * Deletes a key.
    *
-   * @param key which
-   * @param superseded what the delete supersedes: the context of an answer, or a blind mode
-   * @return the name of the deletion, and the context for the next write
+   * @param key the key
+   * @param superseded the versions to delete: a context from an earlier response, or a blind write
+   *     mode
+   * @return the deletion's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> delete(Key key, Causality superseded) {
     return delete(key, DeleteOptions.replacing(superseded));
   }
 
   /**
-   * Deletes a key. A value that raced the delete survives it.
+   * Deletes a key. A concurrently written value survives the delete.
    *
-   * @param key which
-   * @param options what it supersedes, how it is written
-   * @return the name of the deletion, and the context for the next write
+   * @param key the key
+   * @param options the causality and write options
+   * @return the deletion's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> delete(Key key, DeleteOptions options) {
     WriteOptions write = options.write().orElse(defaultWrite).identified();
@@ -174,23 +176,23 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * Changes when a key expires, and nothing else.
+   * Changes a key's expiration without changing its value.
    *
-   * @param key which
-   * @param expiry after a span, at a moment, or never
-   * @return whether there was a value
+   * @param key the key
+   * @param expiry a TTL, an absolute time, or no expiration
+   * @return whether the key had a value
    */
   public CompletableFuture<TouchResult> touch(Key key, Expiry expiry) {
     return touch(key, expiry, TouchOptions.DEFAULT);
   }
 
   /**
-   * Changes when a key expires, and nothing else.
+   * Changes a key's expiration without changing its value.
    *
-   * @param key which; one that holds several versions is refused with {@link ErrorReason#CONFLICT}
-   * @param expiry after a span, at a moment, or never
-   * @param options what it applies to, how it is written
-   * @return whether there was a value
+   * @param key the key; if it has siblings, the touch fails with {@link ErrorReason#CONFLICT}
+   * @param expiry a TTL, an absolute time, or no expiration
+   * @param options the context and write options
+   * @return whether the key had a value
    */
   public CompletableFuture<TouchResult> touch(Key key, Expiry expiry, TouchOptions options) {
     WriteOptions write = options.write().orElse(defaultWrite).identified();
@@ -204,23 +206,23 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * Asks what became of a write, after a lost reply.
+   * Checks whether a write was applied, for example after its response was lost.
    *
-   * @param key the key that the write was for
-   * @param requestId the name of the write, for example {@link KindredException#requestId()}
-   * @return whether it was seen
+   * @param key the key that was written
+   * @param requestId the write's request ID, such as {@link KindredException#requestId()}
+   * @return whether the replicas have seen the write
    */
   public CompletableFuture<WriteState> writeOutcome(Key key, RequestId requestId) {
     return writeOutcome(key, requestId, defaultRead);
   }
 
   /**
-   * Asks what became of a write, after a lost reply.
+   * Checks whether a write was applied, for example after its response was lost.
    *
-   * @param key the key that the write was for
-   * @param requestId the name of the write
-   * @param options how many replicas to ask; only that matters here
-   * @return whether it was seen
+   * @param key the key that was written
+   * @param requestId the write's request ID
+   * @param options the read options, of which only the consistency level or replica count is used
+   * @return whether the replicas have seen the write
    */
   public CompletableFuture<WriteState> writeOutcome(
       Key key, RequestId requestId, ReadOptions options) {
@@ -236,21 +238,21 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * Reads many keys, as the client reads by default.
+   * Reads multiple keys with the client's default options.
    *
-   * @param keys at most 1,000
-   * @return one item for each key, in their order
+   * @param keys at most 1,000 keys
+   * @return one item per key, in request order
    */
   public CompletableFuture<List<BatchItem<GetResult>>> batchGet(List<Key> keys) {
     return batchGet(keys, defaultRead);
   }
 
   /**
-   * Reads many keys.
+   * Reads multiple keys.
    *
-   * @param keys at most 1,000
-   * @param options how; a minimal context belongs to one key, and is not allowed
-   * @return one item for each key, in their order
+   * @param keys at most 1,000 keys
+   * @param options the read options; a minimum context is not allowed because it belongs to one key
+   * @return one item per key, in request order
    */
   public CompletableFuture<List<BatchItem<GetResult>>> batchGet(
       List<Key> keys, ReadOptions options) {
@@ -259,12 +261,12 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * Reads many keys, and tells of each as it comes.
+   * Reads multiple keys and reports each result as it arrives.
    *
-   * @param keys at most 1,000
-   * @param options how; a minimal context belongs to one key, and is not allowed
-   * @param onItem called once for each key, in any order, by one thread at a time
-   * @return done when all items were told; fails if the batch as a whole was refused
+   * @param keys at most 1,000 keys
+   * @param options the read options; a minimum context is not allowed because it belongs to one key
+   * @param onItem called once per key, in any order, by one thread at a time
+   * @return a future that completes after the last item, or fails if the whole batch is rejected
    */
   public CompletableFuture<Void> batchGet(
       List<Key> keys, ReadOptions options, Consumer<? super BatchItem<GetResult>> onItem) {
@@ -289,21 +291,24 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * Writes many keys, as the client writes by default.
+   * Writes multiple keys with the client's default options.
    *
-   * @param mutations at most 1,000, and 4 MiB in all; independent of each other, in no order
-   * @return one item for each mutation, in their order
+   * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
+   *     order
+   * @return one item per mutation, in request order
    */
   public CompletableFuture<List<BatchItem<WriteResult>>> batchWrite(List<Mutation> mutations) {
     return batchWrite(mutations, defaultWrite);
   }
 
   /**
-   * Writes many keys.
+   * Writes multiple keys.
    *
-   * @param mutations at most 1,000, and 4 MiB in all; independent of each other, in no order
-   * @param options how, for mutations that do not say; a request id covers the whole batch
-   * @return one item for each mutation, in their order
+   * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
+   *     order
+   * @param options the defaults for mutations without write options; a request ID covers the whole
+   *     batch
+   * @return one item per mutation, in request order
    */
   public CompletableFuture<List<BatchItem<WriteResult>>> batchWrite(
       List<Mutation> mutations, WriteOptions options) {
@@ -312,19 +317,22 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * Writes many keys, and tells of each as it comes.
+   * Writes multiple keys and reports each result as it arrives.
    *
-   * @param mutations at most 1,000, and 4 MiB in all; independent of each other, in no order
-   * @param options how, for mutations that do not say; a request id covers the whole batch
-   * @param onItem called once for each mutation, in any order, by one thread at a time
-   * @return done when all items were told; fails if the batch as a whole was refused
+   * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
+   *     order
+   * @param options the defaults for mutations without write options; a request ID covers the whole
+   *     batch
+   * @param onItem called once per mutation, in any order, by one thread at a time
+   * @return a future that completes after the last item, or fails if the whole batch is rejected
    */
   public CompletableFuture<Void> batchWrite(
       List<Mutation> mutations,
       WriteOptions options,
       Consumer<? super BatchItem<WriteResult>> onItem) {
-    // Each item has an id of its own, the one that the server would make of the batch's: so an item
-    // counts once although only those that are open are sent again, at other positions.
+    // Give each item the request ID that the server would derive from the batch's ID. A retry
+    // resends only the pending items, at different positions, and each must still be applied only
+    // once.
     WriteOptions batch = options.identified();
     RequestId batchId = batch.requestId().orElseThrow();
     List<io.kindred.v1.Mutation> messages = new ArrayList<>();
@@ -367,45 +375,46 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * Writes that happen only if a condition is true at that moment. For linearizable buckets.
+   * Prepares a write that is applied only if a condition holds. Requires a linearizable bucket.
    *
-   * @param condition for example {@link Condition#absent()}: of all who put then, one succeeds
-   * @return a put and a delete to choose from
+   * @param condition the condition; with {@link Condition#absent()}, only one concurrent put
+   *     succeeds
+   * @return an object with conditional put and delete methods
    */
   public AsyncConditionalWrites when(Condition condition) {
     return new AsyncConditionalWrites(engine, condition);
   }
 
   /**
-   * A lock, which is a key of a linearizable bucket.
+   * Returns a distributed lock that is backed by a key in a linearizable bucket.
    *
-   * @param key its name
-   * @return the lock, to be {@linkplain KindredLock#acquireAsync() acquired}
+   * @param key the lock's key
+   * @return the lock, which you must then {@linkplain KindredLock#acquireAsync() acquire}
    */
   public KindredLock lock(Key key) {
     return new KindredLock(this, engine, key);
   }
 
   /**
-   * Changes a key: reads it, resolves versions that raced, and writes what the step makes of that.
+   * Reads a key, resolves any siblings, applies a function and writes the result.
    *
-   * @param key which
-   * @param step makes the new value; may be called again, but only if its write was not applied
-   * @return what the key holds then
+   * @param key the key
+   * @param step computes the new value; may be called again, but only if its write was not applied
+   * @return the key's state after the update
    */
   public CompletableFuture<UpdateResult> update(Key key, Update.Step step) {
     return update(key, step, UpdateOptions.DEFAULT);
   }
 
   /**
-   * Changes a key: reads it, resolves versions that raced, and writes what the step makes of that.
-   * A write that races in spite of this is resolved as well, if there is a resolver.
+   * Reads a key, resolves any siblings, applies a function and writes the result. If there is a
+   * resolver, it also resolves siblings that concurrent writes create during the update.
    *
-   * @param key which
-   * @param step makes the new value; may be called again, but only if its write was not applied
-   * @param options how to read, resolve and write
-   * @return what the key holds then; fails with a {@link ConflictException} if versions raced that
-   *     nobody resolves, or others wrote faster each time
+   * @param key the key
+   * @param step computes the new value; may be called again, but only if its write was not applied
+   * @param options the read, resolver and write options
+   * @return the key's state after the update; fails with a {@link ConflictException} if there are
+   *     siblings but no resolver, or if other writers win every race
    */
   public CompletableFuture<UpdateResult> update(Key key, Update.Step step, UpdateOptions options) {
     return update(key, step, options, Optional.empty());
@@ -419,11 +428,11 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * A counter, which needs no read before it and leaves no siblings. Keep the object: what is added
-   * while a call is under way goes into the next one together.
+   * Returns a CRDT counter, which needs no prior read and never creates siblings. Reuse the object,
+   * because it combines concurrent additions into one request.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
+   * @param key the key, which is encoded as UTF-8
    * @return the counter
    */
   public AsyncCounter counter(String bucket, String key) {
@@ -431,10 +440,10 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * A set of texts that merges by itself.
+   * Returns a CRDT set of strings.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
+   * @param key the key, which is encoded as UTF-8
    * @return the set
    */
   public AsyncSharedSet set(String bucket, String key) {
@@ -442,10 +451,10 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * A flag that merges by itself.
+   * Returns a CRDT flag.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
+   * @param key the key, which is encoded as UTF-8
    * @return the flag
    */
   public AsyncFlag flag(String bucket, String key) {
@@ -453,10 +462,10 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * A value of which the latest assignment stays.
+   * Returns a last-write-wins register.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
+   * @param key the key, which is encoded as UTF-8
    * @return the register
    */
   public AsyncRegister register(String bucket, String key) {
@@ -464,10 +473,10 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * The largest number that anybody offers.
+   * Returns a value that keeps the largest number offered.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
+   * @param key the key, which is encoded as UTF-8
    * @return the maximum
    */
   public AsyncExtremum maximum(String bucket, String key) {
@@ -475,10 +484,10 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * The smallest number that anybody offers.
+   * Returns a value that keeps the smallest number offered.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
+   * @param key the key, which is encoded as UTF-8
    * @return the minimum
    */
   public AsyncExtremum minimum(String bucket, String key) {
@@ -486,59 +495,59 @@ public final class KindredAsyncClient implements AutoCloseable {
   }
 
   /**
-   * Values that merge by themselves, with all options.
+   * Returns the CRDT API for a key, with custom options.
    *
-   * @param key which
-   * @param options the field of the key, and how to write
-   * @return counters, sets and others to choose from
+   * @param key the key
+   * @param options the field path and the read and write options
+   * @return a factory for counters, sets and the other data types
    */
   public AsyncDataTypes dataTypes(Key key, DataTypeOptions options) {
     return new AsyncDataTypes(engine, key, options, defaultRead, defaultWrite);
   }
 
   /**
-   * Begins a session, which reads its own writes and never goes back, at any level.
+   * Starts a session, which provides read-your-writes and monotonic reads at any consistency level.
    *
-   * @return a session that remembers 10,000 keys
+   * @return a session that tracks up to 10,000 keys
    */
   public KindredAsyncSession session() {
     return new KindredAsyncSession(this, KindredAsyncSession.DEFAULT_KEYS_MAX);
   }
 
   /**
-   * Begins a session, which reads its own writes and never goes back, at any level.
+   * Starts a session, which provides read-your-writes and monotonic reads at any consistency level.
    *
-   * @param keysMax how many keys it remembers
-   * @return a session
+   * @param keysMax the maximum number of keys to track
+   * @return the session
    */
   public KindredAsyncSession session(int keysMax) {
     return new KindredAsyncSession(this, keysMax);
   }
 
   /**
-   * Opens a pipeline, the fast path for many operations.
+   * Opens a pipeline, which is the fastest way to run many operations.
    *
-   * @return a pipeline of 1,024 operations in flight
+   * @return a pipeline that allows 1,024 operations in flight
    */
   public KindredPipeline pipeline() {
     return pipeline(KindredPipeline.DEFAULT_IN_FLIGHT_MAX);
   }
 
   /**
-   * Opens a pipeline, the fast path for many operations.
+   * Opens a pipeline, which is the fastest way to run many operations.
    *
-   * @param inFlightMax how many operations may be under way; whoever asks for more waits
-   * @return a pipeline
+   * @param inFlightMax the maximum number of operations in flight; further calls block
+   * @return the pipeline
    */
   public KindredPipeline pipeline(int inFlightMax) {
     return new KindredPipeline(engine, defaultRead, defaultWrite, inFlightMax);
   }
 
   /**
-   * Computes where a key lives, from the table of homes that direct routing uses.
+   * Computes a key's location from the placement table that direct routing uses.
    *
-   * @param key which; it need not exist
-   * @return its place on the ring, and its homes
+   * @param key the key, which doesn't have to exist
+   * @return the key's ring position and replicas
    */
   public CompletableFuture<KeyLocation> locate(Key key) {
     return engine.routing().placement(key.place().bucket()).thenApply(table -> table.locate(key));
@@ -552,13 +561,13 @@ public final class KindredAsyncClient implements AutoCloseable {
     return defaultWrite;
   }
 
-  /** Closes all connections. What is under way fails; close pipelines first. */
+  /** Closes all connections. In-flight operations fail, so close pipelines first. */
   @Override
   public void close() {
     engine.close();
   }
 
-  /** Gathers the items of a batch. */
+  /** Collects the items of a batch. */
   private static final class Collected<T> implements Consumer<BatchItem<T>> {
     private final List<BatchItem<T>> items = Collections.synchronizedList(new ArrayList<>());
 
@@ -567,7 +576,9 @@ public final class KindredAsyncClient implements AutoCloseable {
       items.add(item);
     }
 
-    /** The items in order once the batch is done; whoever cancels that cancels the batch. */
+    /**
+     * Returns the items in order once the batch completes. Canceling the result cancels the batch.
+     */
     CompletableFuture<List<BatchItem<T>>> with(CompletableFuture<Void> batch) {
       CompletableFuture<List<BatchItem<T>>> all =
           batch.thenApply(

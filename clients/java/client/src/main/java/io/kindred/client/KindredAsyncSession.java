@@ -10,14 +10,14 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 
 /**
- * Operations that follow one another: each reads at least what the one before on the same key saw
- * or wrote, at any level and through any node, and each write supersedes what the session has seen
- * of its key. Operations on one key run in the order in which they were asked for.
+ * A session that provides read-your-writes and monotonic reads for each key, at any consistency
+ * level and through any node. Each write replaces the versions that the session has seen.
+ * Operations on the same key run in the order in which they were submitted.
  *
- * <p>A session remembers the contexts of the keys that it used last. What it says of a key that it
- * has forgotten is as of one that it never saw: a read may be stale, and a write is blind.
+ * <p>A session caches the contexts of its most recently used keys. It treats an evicted key like
+ * one that it has never seen: a read may be stale, and a write is blind.
  *
- * <p>Safe for use by many threads.
+ * <p>This class is thread-safe.
  */
 public final class KindredAsyncSession {
 
@@ -26,21 +26,21 @@ public final class KindredAsyncSession {
   private final KindredAsyncClient client;
   private final Map<Key, CausalContext> contexts;
 
-  /** The last operation of each key that has one under way. */
+  /** The most recent operation for each key that has one in flight. */
   private final Map<Key, CompletableFuture<?>> tails = new HashMap<>();
 
   KindredAsyncSession(KindredAsyncClient client, int keysMax) {
     if (keysMax < 1) {
-      throw new IllegalArgumentException("a session remembers at least 1 key, not " + keysMax);
+      throw new IllegalArgumentException("keysMax must be at least 1, got " + keysMax);
     }
     this.client = client;
     this.contexts = new LeastRecentlyUsed(keysMax);
   }
 
   /**
-   * The blocking view of this session.
+   * Returns a blocking view of this session.
    *
-   * @return a session that shares what is remembered
+   * @return a session that shares this session's contexts
    */
   public KindredSession blocking() {
     return new KindredSession(this);
@@ -49,8 +49,8 @@ public final class KindredAsyncSession {
   /**
    * Reads a key.
    *
-   * @param key which
-   * @return its state, which is never older than what the session knows
+   * @param key the key
+   * @return the key's state, which is never older than the state that the session has seen
    */
   public CompletableFuture<GetResult> get(Key key) {
     return get(key, client.defaultRead());
@@ -59,9 +59,9 @@ public final class KindredAsyncSession {
   /**
    * Reads a key.
    *
-   * @param key which
-   * @param options how; the minimal context is that of the session if it has one
-   * @return its state, which is never older than what the session knows
+   * @param key the key
+   * @param options the read options; the session's context, if any, overrides the minimum context
+   * @return the key's state, which is never older than the state that the session has seen
    */
   public CompletableFuture<GetResult> get(Key key, ReadOptions options) {
     return inOrder(
@@ -74,23 +74,26 @@ public final class KindredAsyncSession {
   }
 
   /**
-   * Stores a value in place of what the session has seen of the key, or blindly if it has not.
+   * Stores a value, replacing the versions that the session has seen. The write is blind if the
+   * session has not seen the key.
    *
-   * @param key where
-   * @param value what
-   * @return the name of the write
+   * @param key the key
+   * @param value the value to store
+   * @return the result of the write
    */
   public CompletableFuture<WriteResult> put(Key key, Value value) {
     return put(key, value, PutOptions.DEFAULT);
   }
 
   /**
-   * Stores a value in place of what the session has seen of the key, or blindly if it has not.
+   * Stores a value, replacing the versions that the session has seen. The write is blind if the
+   * session has not seen the key.
    *
-   * @param key where
-   * @param value what
-   * @param options when it expires, how it is written; without a causality, which is the session's
-   * @return the name of the write
+   * @param key the key
+   * @param value the value to store
+   * @param options the expiration and write options; must not set a causality, which the session
+   *     provides
+   * @return the result of the write
    */
   public CompletableFuture<WriteResult> put(Key key, Value value, PutOptions options) {
     refuse(options.causality());
@@ -101,21 +104,23 @@ public final class KindredAsyncSession {
   }
 
   /**
-   * Deletes what the session has seen of the key, or blindly if it has not.
+   * Deletes the versions that the session has seen. The delete is blind if the session has not seen
+   * the key.
    *
-   * @param key which
-   * @return the name of the deletion
+   * @param key the key
+   * @return the result of the delete
    */
   public CompletableFuture<WriteResult> delete(Key key) {
     return delete(key, DeleteOptions.DEFAULT);
   }
 
   /**
-   * Deletes what the session has seen of the key, or blindly if it has not.
+   * Deletes the versions that the session has seen. The delete is blind if the session has not seen
+   * the key.
    *
-   * @param key which
-   * @param options how it is written; without a causality, which is the session's
-   * @return the name of the deletion
+   * @param key the key
+   * @param options the write options; must not set a causality, which the session provides
+   * @return the result of the delete
    */
   public CompletableFuture<WriteResult> delete(Key key, DeleteOptions options) {
     refuse(options.causality());
@@ -126,23 +131,23 @@ public final class KindredAsyncSession {
   }
 
   /**
-   * Changes a key, as {@link KindredAsyncClient#update(Key, Update.Step)} does.
+   * Updates a key like {@link KindredAsyncClient#update(Key, Update.Step)}.
    *
-   * @param key which
-   * @param step makes the new value
-   * @return what the key holds then
+   * @param key the key
+   * @param step computes the new value
+   * @return the key's state after the update
    */
   public CompletableFuture<UpdateResult> update(Key key, Update.Step step) {
     return update(key, step, UpdateOptions.DEFAULT);
   }
 
   /**
-   * Changes a key, as {@link KindredAsyncClient#update(Key, Update.Step, UpdateOptions)} does.
+   * Updates a key like {@link KindredAsyncClient#update(Key, Update.Step, UpdateOptions)}.
    *
-   * @param key which
-   * @param step makes the new value
-   * @param options how to read, resolve and write
-   * @return what the key holds then
+   * @param key the key
+   * @param step computes the new value
+   * @param options the read, resolver and write options
+   * @return the key's state after the update
    */
   public CompletableFuture<UpdateResult> update(Key key, Update.Step step, UpdateOptions options) {
     return inOrder(key, seen -> client.update(key, step, options, seen), UpdateResult::context);
@@ -150,13 +155,11 @@ public final class KindredAsyncSession {
 
   private static void refuse(Optional<Causality> causality) {
     if (causality.isPresent()) {
-      throw new IllegalArgumentException("a session says itself what its writes supersede");
+      throw new IllegalArgumentException("a session write must not set a causality");
     }
   }
 
-  /**
-   * Runs an operation after those before it on the same key, and remembers the context it brings.
-   */
+  /** Runs an operation after earlier ones on the same key, and caches the resulting context. */
   private <T> CompletableFuture<T> inOrder(
       Key key,
       Function<Optional<CausalContext>, CompletableFuture<T>> operation,
@@ -174,7 +177,7 @@ public final class KindredAsyncSession {
     return turn.result;
   }
 
-  /** One operation of the session. */
+  /** One queued operation of the session. */
   private final class Turn<T> {
     private final Key key;
     private final Function<Optional<CausalContext>, CompletableFuture<T>> operation;
@@ -183,10 +186,10 @@ public final class KindredAsyncSession {
 
     private final AtomicBoolean begun = new AtomicBoolean();
 
-    /** For the caller, who may cancel it. */
+    /** The future that is returned to the caller, who may cancel it. */
     private final CompletableFuture<T> result = new CompletableFuture<>();
 
-    /** For the next operation on the key, which waits also for one that was cancelled. */
+    /** Unblocks the next operation on the key, which must also wait for a canceled operation. */
     private final CompletableFuture<Void> done = new CompletableFuture<>();
 
     Turn(
@@ -198,7 +201,7 @@ public final class KindredAsyncSession {
       this.context = context;
     }
 
-    /** Waits for the operation before, unless the context of the caller ends sooner. */
+    /** Waits for the previous operation, unless the caller's context ends first. */
     void runAfter(CompletableFuture<?> before) {
       Context.CancellationListener ended = context -> context.run(this::giveUp);
       caller.addListener(ended, client.engine().executor());
@@ -209,7 +212,7 @@ public final class KindredAsyncSession {
           });
     }
 
-    /** Begins before its turn: in a context that has ended it sends nothing, and says why. */
+    /** Starts the operation out of order. Its context has ended, so it fails without sending. */
     private void giveUp() {
       if (begun.compareAndSet(false, true)) {
         begin().whenComplete((answer, error) -> result.completeExceptionally(error));
@@ -241,7 +244,7 @@ public final class KindredAsyncSession {
             if (error == null) {
               remember(context.apply(answer));
             } else if (error instanceof ConflictException conflict && conflict.applied()) {
-              // The session has written all the same, and reads that.
+              // The write was applied despite the conflict, so later reads must see it.
               remember(conflict.context());
             }
             end();

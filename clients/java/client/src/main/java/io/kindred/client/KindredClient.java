@@ -5,7 +5,7 @@ import java.util.List;
 import java.util.function.Consumer;
 
 /**
- * The client of a Kindred cluster, whose operations wait for their answers.
+ * A blocking client for a Kindred cluster.
  *
  * <pre>{@code
  * try (KindredClient client =
@@ -16,11 +16,11 @@ import java.util.function.Consumer;
  * }
  * }</pre>
  *
- * <p>Operations fail with a {@link KindredException}, which says what became of a write. What is
- * safe to repeat and worth it has been repeated by then. Interrupting a thread that waits cancels
- * its operation, which then fails with the code CANCELLED; the thread stays interrupted.
+ * <p>Operations throw a {@link KindredException}, which reports the write outcome. The client
+ * retries transient failures automatically when that is safe. Interrupting a blocked thread cancels
+ * its operation, which then fails with the code CANCELLED. The interrupt status is preserved.
  *
- * <p>Safe for use by many threads. One client for a cluster is enough.
+ * <p>This class is thread-safe. One client per cluster is enough.
  */
 public final class KindredClient implements AutoCloseable {
 
@@ -31,29 +31,29 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
-   * Begins to set up a client.
+   * Creates a client builder.
    *
-   * @return a builder, for blocking and for asynchronous clients
+   * @return a builder for blocking and asynchronous clients
    */
   public static KindredClientBuilder builder() {
     return new KindredClientBuilder();
   }
 
   /**
-   * The asynchronous view of this client.
+   * Returns an asynchronous view of this client.
    *
-   * @return a client that shares the connections; closing either closes both
+   * @return a client that shares this client's connections; closing either closes both
    */
   public KindredAsyncClient async() {
     return async;
   }
 
   /**
-   * Reads a key, as the client reads by default.
+   * Reads a key with the client's default options.
    *
-   * @param key which
-   * @return its state
-   * @throws KindredException if it fails
+   * @param key the key
+   * @return the key's state
+   * @throws KindredException if the operation fails
    */
   public GetResult get(Key key) {
     return Blocking.call(() -> async.get(key));
@@ -62,22 +62,22 @@ public final class KindredClient implements AutoCloseable {
   /**
    * Reads a key.
    *
-   * @param key which
-   * @param options how, in place of the default of the client
-   * @return its state
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param options the options to use instead of the client's defaults
+   * @return the key's state
+   * @throws KindredException if the operation fails
    */
   public GetResult get(Key key, ReadOptions options) {
     return Blocking.call(() -> async.get(key, options));
   }
 
   /**
-   * Stores a value blindly, as the bucket says.
+   * Stores a value without a context, using the bucket's blind write mode.
    *
-   * @param key where
-   * @param value what
-   * @return the name of the write, and the context for the next
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param value the value to store
+   * @return the write's dot and the context for the next write
+   * @throws KindredException if the operation fails
    */
   public WriteResult put(Key key, Value value) {
     return Blocking.call(() -> async.put(key, value));
@@ -86,11 +86,12 @@ public final class KindredClient implements AutoCloseable {
   /**
    * Stores a value.
    *
-   * @param key where
-   * @param value what
-   * @param superseded what it supersedes: the context of an answer, or a blind mode
-   * @return the name of the write, and the context for the next
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param value the value to store
+   * @param superseded the versions to replace: a context from an earlier response, or a blind write
+   *     mode
+   * @return the write's dot and the context for the next write
+   * @throws KindredException if the operation fails
    */
   public WriteResult put(Key key, Value value, Causality superseded) {
     return Blocking.call(() -> async.put(key, value, superseded));
@@ -99,22 +100,22 @@ public final class KindredClient implements AutoCloseable {
   /**
    * Stores a value.
    *
-   * @param key where
-   * @param value what
-   * @param options what it supersedes, when it expires, how it is written
-   * @return the name of the write, and the context for the next
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param value the value to store
+   * @param options the causality, expiration and write options
+   * @return the write's dot and the context for the next write
+   * @throws KindredException if the operation fails
    */
   public WriteResult put(Key key, Value value, PutOptions options) {
     return Blocking.call(() -> async.put(key, value, options));
   }
 
   /**
-   * Deletes a key blindly, as the bucket says.
+   * Deletes a key without a context, using the bucket's blind write mode.
    *
-   * @param key which
-   * @return the name of the deletion, and the context for the next write
-   * @throws KindredException if it fails
+   * @param key the key
+   * @return the deletion's dot and the context for the next write
+   * @throws KindredException if the operation fails
    */
   public WriteResult delete(Key key) {
     return Blocking.call(() -> async.delete(key));
@@ -123,107 +124,108 @@ public final class KindredClient implements AutoCloseable {
   /**
    * Deletes a key.
    *
-   * @param key which
-   * @param superseded what the delete supersedes: the context of an answer, or a blind mode
-   * @return the name of the deletion, and the context for the next write
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param superseded the versions to delete: a context from an earlier response, or a blind write
+   *     mode
+   * @return the deletion's dot and the context for the next write
+   * @throws KindredException if the operation fails
    */
   public WriteResult delete(Key key, Causality superseded) {
     return Blocking.call(() -> async.delete(key, superseded));
   }
 
   /**
-   * Deletes a key. A value that raced the delete survives it.
+   * Deletes a key. A concurrently written value survives the delete.
    *
-   * @param key which
-   * @param options what it supersedes, how it is written
-   * @return the name of the deletion, and the context for the next write
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param options the causality and write options
+   * @return the deletion's dot and the context for the next write
+   * @throws KindredException if the operation fails
    */
   public WriteResult delete(Key key, DeleteOptions options) {
     return Blocking.call(() -> async.delete(key, options));
   }
 
   /**
-   * Changes when a key expires, and nothing else.
+   * Changes a key's expiration without changing its value.
    *
-   * @param key which
-   * @param expiry after a span, at a moment, or never
-   * @return whether there was a value
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param expiry a TTL, an absolute time, or no expiration
+   * @return whether the key had a value
+   * @throws KindredException if the operation fails
    */
   public TouchResult touch(Key key, Expiry expiry) {
     return Blocking.call(() -> async.touch(key, expiry));
   }
 
   /**
-   * Changes when a key expires, and nothing else.
+   * Changes a key's expiration without changing its value.
    *
-   * @param key which; one that holds several versions is refused with {@link ErrorReason#CONFLICT}
-   * @param expiry after a span, at a moment, or never
-   * @param options what it applies to, how it is written
-   * @return whether there was a value
-   * @throws KindredException if it fails
+   * @param key the key; if it has siblings, the touch fails with {@link ErrorReason#CONFLICT}
+   * @param expiry a TTL, an absolute time, or no expiration
+   * @param options the context and write options
+   * @return whether the key had a value
+   * @throws KindredException if the operation fails
    */
   public TouchResult touch(Key key, Expiry expiry, TouchOptions options) {
     return Blocking.call(() -> async.touch(key, expiry, options));
   }
 
   /**
-   * Asks what became of a write, after a lost reply.
+   * Checks whether a write was applied, for example after its response was lost.
    *
-   * @param key the key that the write was for
-   * @param requestId the name of the write, for example {@link KindredException#requestId()}
-   * @return whether it was seen
-   * @throws KindredException if it fails
+   * @param key the key that was written
+   * @param requestId the write's request ID, such as {@link KindredException#requestId()}
+   * @return whether the replicas have seen the write
+   * @throws KindredException if the operation fails
    */
   public WriteState writeOutcome(Key key, RequestId requestId) {
     return Blocking.call(() -> async.writeOutcome(key, requestId));
   }
 
   /**
-   * Asks what became of a write, after a lost reply.
+   * Checks whether a write was applied, for example after its response was lost.
    *
-   * @param key the key that the write was for
-   * @param requestId the name of the write
-   * @param options how many replicas to ask; only that matters here
-   * @return whether it was seen
-   * @throws KindredException if it fails
+   * @param key the key that was written
+   * @param requestId the write's request ID
+   * @param options the read options, of which only the consistency level or replica count is used
+   * @return whether the replicas have seen the write
+   * @throws KindredException if the operation fails
    */
   public WriteState writeOutcome(Key key, RequestId requestId, ReadOptions options) {
     return Blocking.call(() -> async.writeOutcome(key, requestId, options));
   }
 
   /**
-   * Reads many keys, as the client reads by default.
+   * Reads multiple keys with the client's default options.
    *
-   * @param keys at most 1,000
-   * @return one item for each key, in their order
-   * @throws KindredException if it fails
+   * @param keys at most 1,000 keys
+   * @return one item per key, in request order
+   * @throws KindredException if the operation fails
    */
   public List<BatchItem<GetResult>> batchGet(List<Key> keys) {
     return Blocking.call(() -> async.batchGet(keys));
   }
 
   /**
-   * Reads many keys.
+   * Reads multiple keys.
    *
-   * @param keys at most 1,000
-   * @param options how; a minimal context belongs to one key, and is not allowed
-   * @return one item for each key, in their order
-   * @throws KindredException if it fails
+   * @param keys at most 1,000 keys
+   * @param options the read options; a minimum context is not allowed because it belongs to one key
+   * @return one item per key, in request order
+   * @throws KindredException if the operation fails
    */
   public List<BatchItem<GetResult>> batchGet(List<Key> keys, ReadOptions options) {
     return Blocking.call(() -> async.batchGet(keys, options));
   }
 
   /**
-   * Reads many keys, and tells of each as it comes.
+   * Reads multiple keys and reports each result as it arrives.
    *
-   * @param keys at most 1,000
-   * @param options how; a minimal context belongs to one key, and is not allowed
-   * @param onItem called once for each key, in any order, by one thread at a time
-   * @throws KindredException if the batch as a whole was refused
+   * @param keys at most 1,000 keys
+   * @param options the read options; a minimum context is not allowed because it belongs to one key
+   * @param onItem called once per key, in any order, by one thread at a time
+   * @throws KindredException if the whole batch is rejected
    */
   public void batchGet(
       List<Key> keys, ReadOptions options, Consumer<? super BatchItem<GetResult>> onItem) {
@@ -231,35 +233,40 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
-   * Writes many keys, as the client writes by default.
+   * Writes multiple keys with the client's default options.
    *
-   * @param mutations at most 1,000, and 4 MiB in all; independent of each other, in no order
-   * @return one item for each mutation, in their order
-   * @throws KindredException if it fails
+   * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
+   *     order
+   * @return one item per mutation, in request order
+   * @throws KindredException if the operation fails
    */
   public List<BatchItem<WriteResult>> batchWrite(List<Mutation> mutations) {
     return Blocking.call(() -> async.batchWrite(mutations));
   }
 
   /**
-   * Writes many keys.
+   * Writes multiple keys.
    *
-   * @param mutations at most 1,000, and 4 MiB in all; independent of each other, in no order
-   * @param options how, for mutations that do not say; a request id covers the whole batch
-   * @return one item for each mutation, in their order
-   * @throws KindredException if it fails
+   * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
+   *     order
+   * @param options the defaults for mutations without write options; a request ID covers the whole
+   *     batch
+   * @return one item per mutation, in request order
+   * @throws KindredException if the operation fails
    */
   public List<BatchItem<WriteResult>> batchWrite(List<Mutation> mutations, WriteOptions options) {
     return Blocking.call(() -> async.batchWrite(mutations, options));
   }
 
   /**
-   * Writes many keys, and tells of each as it comes.
+   * Writes multiple keys and reports each result as it arrives.
    *
-   * @param mutations at most 1,000, and 4 MiB in all; independent of each other, in no order
-   * @param options how, for mutations that do not say; a request id covers the whole batch
-   * @param onItem called once for each mutation, in any order, by one thread at a time
-   * @throws KindredException if the batch as a whole was refused
+   * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
+   *     order
+   * @param options the defaults for mutations without write options; a request ID covers the whole
+   *     batch
+   * @param onItem called once per mutation, in any order, by one thread at a time
+   * @throws KindredException if the whole batch is rejected
    */
   public void batchWrite(
       List<Mutation> mutations,
@@ -269,70 +276,71 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
-   * Writes that happen only if a condition is true at that moment. For linearizable buckets.
+   * Prepares a write that is applied only if a condition holds. Requires a linearizable bucket.
    *
-   * @param condition for example {@link Condition#absent()}: of all who put then, one succeeds
-   * @return a put and a delete to choose from
+   * @param condition the condition; with {@link Condition#absent()}, only one concurrent put
+   *     succeeds
+   * @return an object with conditional put and delete methods
    */
   public ConditionalWrites when(Condition condition) {
     return new ConditionalWrites(async.when(condition));
   }
 
   /**
-   * A lock, which is a key of a linearizable bucket.
+   * Returns a distributed lock that is backed by a key in a linearizable bucket.
    *
-   * @param key its name
-   * @return the lock, to be {@linkplain KindredLock#acquire() acquired}
+   * @param key the lock's key
+   * @return the lock, which you must then {@linkplain KindredLock#acquire() acquire}
    */
   public KindredLock lock(Key key) {
     return async.lock(key);
   }
 
   /**
-   * Changes a key: reads it, resolves versions that raced, and writes what the step makes of that.
+   * Reads a key, resolves any siblings, applies a function and writes the result.
    *
-   * @param key which
-   * @param step makes the new value; may be called again, but only if its write was not applied
-   * @return what the key holds then
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param step computes the new value; may be called again, but only if its write was not applied
+   * @return the key's state after the update
+   * @throws KindredException if the operation fails
    */
   public UpdateResult update(Key key, Update.Step step) {
     return Blocking.call(() -> async.update(key, step));
   }
 
   /**
-   * Changes a key: reads it, resolves versions that raced, and writes what the step makes of that.
-   * A write that races in spite of this is resolved as well, if there is a resolver.
+   * Reads a key, resolves any siblings, applies a function and writes the result. If there is a
+   * resolver, it also resolves siblings that concurrent writes create during the update.
    *
-   * @param key which
-   * @param step makes the new value; may be called again, but only if its write was not applied
-   * @param options how to read, resolve and write
-   * @return what the key holds then
-   * @throws ConflictException if versions raced that nobody resolves, or others wrote faster each
-   *     time
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param step computes the new value; may be called again, but only if its write was not applied
+   * @param options the read, resolver and write options
+   * @return the key's state after the update
+   * @throws ConflictException if there are siblings but no resolver, or if other writers win every
+   *     race
+   * @throws KindredException if the operation fails
    */
   public UpdateResult update(Key key, Update.Step step, UpdateOptions options) {
     return Blocking.call(() -> async.update(key, step, options));
   }
 
   /**
-   * Computes where a key lives, from the table of homes that direct routing uses.
+   * Computes a key's location from the placement table that direct routing uses.
    *
-   * @param key which; it need not exist
-   * @return its place on the ring, and its homes
-   * @throws KindredException if it fails
+   * @param key the key, which doesn't have to exist
+   * @return the key's ring position and replicas
+   * @throws KindredException if the operation fails
    */
   public KeyLocation locate(Key key) {
     return Blocking.call(() -> async.locate(key));
   }
 
   /**
-   * A counter, which needs no read before it and leaves no siblings. Keep the object: what is added
-   * while a call is under way goes into the next one together.
+   * Returns a CRDT counter, which needs no prior read and never creates siblings. Reuse the object,
+   * because it combines concurrent additions into one request.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
+   * @param key the key, which is encoded as UTF-8
    * @return the counter
    */
   public Counter counter(String bucket, String key) {
@@ -340,10 +348,10 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
-   * A set of texts that merges by itself.
+   * Returns a CRDT set of strings.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
+   * @param key the key, which is encoded as UTF-8
    * @return the set
    */
   public SharedSet set(String bucket, String key) {
@@ -351,10 +359,10 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
-   * A flag that merges by itself.
+   * Returns a CRDT flag.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
+   * @param key the key, which is encoded as UTF-8
    * @return the flag
    */
   public Flag flag(String bucket, String key) {
@@ -362,10 +370,10 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
-   * A value of which the latest assignment stays.
+   * Returns a last-write-wins register.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
+   * @param key the key, which is encoded as UTF-8
    * @return the register
    */
   public Register register(String bucket, String key) {
@@ -373,10 +381,10 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
-   * The largest number that anybody offers.
+   * Returns a value that keeps the largest number offered.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
+   * @param key the key, which is encoded as UTF-8
    * @return the maximum
    */
   public Extremum maximum(String bucket, String key) {
@@ -384,10 +392,10 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
-   * The smallest number that anybody offers.
+   * Returns a value that keeps the smallest number offered.
    *
    * @param bucket the bucket
-   * @param key the key, to be stored as UTF-8
+   * @param key the key, which is encoded as UTF-8
    * @return the minimum
    */
   public Extremum minimum(String bucket, String key) {
@@ -395,85 +403,85 @@ public final class KindredClient implements AutoCloseable {
   }
 
   /**
-   * Values that merge by themselves, with all options.
+   * Returns the CRDT API for a key, with custom options.
    *
-   * @param key which
-   * @param options the field of the key, and how to write
-   * @return counters, sets and others to choose from
+   * @param key the key
+   * @param options the field path and the read and write options
+   * @return a factory for counters, sets and the other data types
    */
   public DataTypes dataTypes(Key key, DataTypeOptions options) {
     return new DataTypes(async.dataTypes(key, options));
   }
 
   /**
-   * Finds keys, or counts them.
+   * Lists or counts the keys in a range.
    *
-   * @param range which
-   * @return a scan to loop over, which makes no call before that
+   * @param range the keys to scan
+   * @return a scan, which sends no request until you iterate over it
    */
   public Scan<Key> scan(KeyRange range) {
     return Scan.of(async.engine(), range, async.defaultRead());
   }
 
   /**
-   * Follows what changes in some keys, whoever changes it.
+   * Watches a range of keys for changes by any client.
    *
-   * @param range which; those to come are included
-   * @return a watch to loop over, which makes no call before that
+   * @param range the keys to watch, including keys that are created later
+   * @return a watch, which sends no request until you iterate over it
    */
   public Watch watch(KeyRange range) {
     return new Watch(async.engine(), WatchRequest.newBuilder().setRange(range.toMessage()).build());
   }
 
   /**
-   * Follows what changes in one key, whoever changes it.
+   * Watches one key for changes by any client.
    *
-   * @param key which
-   * @return a watch to loop over, which makes no call before that
+   * @param key the key
+   * @return a watch, which sends no request until you iterate over it
    */
   public Watch watch(Key key) {
     return new Watch(async.engine(), WatchRequest.newBuilder().setKey(Requests.key(key)).build());
   }
 
   /**
-   * Begins a session, which reads its own writes and never goes back, at any level.
+   * Starts a session, which provides read-your-writes and monotonic reads at any consistency level.
    *
-   * @return a session that remembers 10,000 keys
+   * @return a session that tracks up to 10,000 keys
    */
   public KindredSession session() {
     return async.session().blocking();
   }
 
   /**
-   * Begins a session, which reads its own writes and never goes back, at any level.
+   * Starts a session, which provides read-your-writes and monotonic reads at any consistency level.
    *
-   * @param keysMax how many keys it remembers
-   * @return a session
+   * @param keysMax the maximum number of keys to track
+   * @return the session
    */
   public KindredSession session(int keysMax) {
     return async.session(keysMax).blocking();
   }
 
   /**
-   * Opens a pipeline, the fast path for many operations. It answers with futures.
+   * Opens a pipeline, which is the fastest way to run many operations. Its methods return futures.
    *
-   * @return a pipeline of 1,024 operations in flight
+   * @return a pipeline that allows 1,024 operations in flight
    */
   public KindredPipeline pipeline() {
     return async.pipeline();
   }
 
   /**
-   * Opens a pipeline, the fast path for many operations. It answers with futures.
+   * Opens a pipeline, which is the fastest way to run many operations. Its methods return futures.
    *
-   * @param inFlightMax how many operations may be under way; whoever asks for more waits
-   * @return a pipeline
+   * @param inFlightMax the maximum number of operations in flight; further calls block
+   * @return the pipeline
    */
   public KindredPipeline pipeline(int inFlightMax) {
     return async.pipeline(inFlightMax);
   }
 
-  /** Closes all connections. What is under way fails; close pipelines first. */
+  /** Closes all connections. In-flight operations fail, so close pipelines first. */
   @Override
   public void close() {
     async.close();

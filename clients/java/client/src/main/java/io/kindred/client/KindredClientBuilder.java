@@ -28,13 +28,13 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
 import java.util.function.Supplier;
 
-/** Sets up a client. Only the endpoints are required. */
+/** Configures and creates a client. Only the endpoints are required. */
 public final class KindredClientBuilder {
 
   private static final Duration DEFAULT_TIMEOUT = Duration.ofSeconds(5);
   private static final int DEFAULT_ATTEMPTS = 4;
 
-  /** A record may be 8 MiB, and raced writes may make it larger for a while. */
+  /** A record can be 8 MiB, and concurrent writes can temporarily make it larger. */
   private static final int MESSAGE_BYTES_MAX = 16 << 20;
 
   private static final int CONNECT_MILLIS_MAX = 2_000;
@@ -58,9 +58,9 @@ public final class KindredClientBuilder {
   KindredClientBuilder() {}
 
   /**
-   * Adds nodes of the cluster. Any node serves any request; the client takes turns between them.
+   * Adds cluster nodes. Any node can serve any request, and the client uses them round-robin.
    *
-   * @param addresses each {@code host:port}
+   * @param addresses the addresses, as {@code host:port}
    * @return this builder
    */
   public KindredClientBuilder endpoints(String... addresses) {
@@ -68,9 +68,9 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Adds nodes of the cluster.
+   * Adds cluster nodes.
    *
-   * @param addresses each {@code host:port}
+   * @param addresses the addresses, as {@code host:port}
    * @return this builder
    */
   public KindredClientBuilder endpoints(Collection<String> addresses) {
@@ -79,38 +79,38 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Bounds each operation, all its attempts included. Default: 5 s. The server cuts what is longer
-   * than its own limit, 10 s unless configured.
+   * Sets the timeout for each operation, including retries. Default: 5 s. The server caps timeouts
+   * at its own limit, which is 10 s by default.
    *
-   * @param limit more than zero
+   * @param limit a positive duration
    * @return this builder
    */
   public KindredClientBuilder timeout(Duration limit) {
     if (limit.isNegative() || limit.isZero()) {
-      throw new IllegalArgumentException("a timeout is more than zero, not " + limit);
+      throw new IllegalArgumentException("timeout must be positive, got " + limit);
     }
     timeout = limit;
     return this;
   }
 
   /**
-   * Bounds how often an operation is tried. Default: 4.
+   * Sets the maximum number of attempts per operation. Default: 4.
    *
-   * @param number the first attempt included; 1: nothing is tried again
+   * @param number the limit, including the first attempt; 1 disables retries
    * @return this builder
    */
   public KindredClientBuilder attempts(int number) {
     if (number < 1) {
-      throw new IllegalArgumentException("attempts are at least 1, not " + number);
+      throw new IllegalArgumentException("attempts must be at least 1, got " + number);
     }
     attempts = number;
     return this;
   }
 
   /**
-   * Connects with TLS, and trusts one authority.
+   * Enables TLS and trusts the given certificate authority (CA).
    *
-   * @param authority a file of certificates in PEM form
+   * @param authority a PEM file of CA certificates
    * @return this builder
    * @throws IOException if the file cannot be read
    */
@@ -119,11 +119,11 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Connects with TLS both ways, and trusts one authority.
+   * Enables mutual TLS and trusts the given certificate authority (CA).
    *
-   * @param authority a file of certificates in PEM form
-   * @param certificate the file of this client's certificates in PEM form
-   * @param privateKey the file of this client's private key in PEM form
+   * @param authority a PEM file of CA certificates
+   * @param certificate a PEM file with the client's certificate chain
+   * @param privateKey a PEM file with the client's private key
    * @return this builder
    * @throws IOException if a file cannot be read
    */
@@ -137,9 +137,9 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Connects with any credentials of gRPC. Default: plain text.
+   * Sets custom gRPC channel credentials. Default: plaintext.
    *
-   * @param channelCredentials for example {@link TlsChannelCredentials#create()}
+   * @param channelCredentials the credentials, such as {@link TlsChannelCredentials#create()}
    * @return this builder
    */
   public KindredClientBuilder credentials(ChannelCredentials channelCredentials) {
@@ -148,10 +148,10 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Sends a token with each call, as {@code authorization: Bearer ...}. A program can renew it
-   * while it runs; pipelines follow, too.
+   * Sends a token with each call, as {@code authorization: Bearer ...}. You can rotate the token at
+   * runtime, and open pipelines pick up the new one.
    *
-   * @param source asked for each call; quick, and safe for use by many threads
+   * @param source supplies the token for each call; must be fast and thread-safe
    * @return this builder
    */
   public KindredClientBuilder bearerToken(Supplier<String> source) {
@@ -160,9 +160,9 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Says how to read where an operation does not say.
+   * Sets the read options for operations that don't specify any.
    *
-   * @param options in place of what the bucket says
+   * @param options the options, which override the bucket's defaults
    * @return this builder
    */
   public KindredClientBuilder defaultRead(ReadOptions options) {
@@ -171,24 +171,24 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Says how to write where an operation does not say.
+   * Sets the write options for operations that don't specify any.
    *
-   * @param options in place of what the bucket says; without a request id
+   * @param options the options, which override the bucket's defaults; must not have a request ID
    * @return this builder
    */
   public KindredClientBuilder defaultWrite(WriteOptions options) {
     if (options.requestId().isPresent()) {
-      throw new IllegalArgumentException("a request id names one write, and cannot be a default");
+      throw new IllegalArgumentException("default write options must not have a request ID");
     }
     defaultWrite = options;
     return this;
   }
 
   /**
-   * Registers how updates resolve versions that raced.
+   * Registers the resolver that updates use to merge siblings in a bucket.
    *
-   * @param bucket for the keys of this bucket
-   * @param resolver in place of the one before
+   * @param bucket the bucket
+   * @param resolver the resolver, which replaces any previous one for the bucket
    * @return this builder
    */
   public KindredClientBuilder resolver(String bucket, Resolver resolver) {
@@ -197,10 +197,10 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Sends each key to a node that holds it, which saves a hop. Default: false. The client then
-   * connects to all nodes, under the addresses that they themselves name.
+   * Sends each request directly to a replica of its key, which saves a hop. Default: false. When
+   * enabled, the client connects to every node at its advertised address.
    *
-   * @param enabled whether to
+   * @param enabled true to enable direct routing
    * @return this builder
    */
   public KindredClientBuilder directRouting(boolean enabled) {
@@ -209,9 +209,10 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Runs what follows an answer on this executor. Default: a pool of daemon threads of the client.
+   * Sets the executor for response callbacks. Default: a pool of daemon threads that the client
+   * owns.
    *
-   * @param callbacks not shut down when the client is closed
+   * @param callbacks the executor, which the client never shuts down
    * @return this builder
    */
   public KindredClientBuilder executor(Executor callbacks) {
@@ -219,16 +220,16 @@ public final class KindredClientBuilder {
     return this;
   }
 
-  /** Makes channels in another way, in tests. */
+  /** Overrides how channels are created, for tests. */
   KindredClientBuilder channels(Function<String, ManagedChannelBuilder<?>> factory) {
     channels = factory;
     return this;
   }
 
   /**
-   * Makes a client that blocks, and begins to connect.
+   * Creates a blocking client and starts connecting.
    *
-   * @return the client, to be closed
+   * @return the client, which the caller must close
    * @throws IllegalArgumentException if there is no endpoint
    */
   public KindredClient build() {
@@ -236,9 +237,9 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Makes a client that answers with futures, and begins to connect.
+   * Creates an asynchronous client and starts connecting.
    *
-   * @return the client, to be closed
+   * @return the client, which the caller must close
    * @throws IllegalArgumentException if there is no endpoint
    */
   public KindredAsyncClient buildAsync() {
@@ -264,7 +265,7 @@ public final class KindredClientBuilder {
     ManagedChannelBuilder<?> channel =
         channels
             .apply(address)
-            // This client retries by the contract of the server, which gRPC does not know.
+            // The client does its own retries, following server rules that gRPC doesn't know.
             .disableRetry()
             .executor(callbacks)
             .maxInboundMessageSize(MESSAGE_BYTES_MAX)
@@ -274,7 +275,7 @@ public final class KindredClientBuilder {
     return channel.build();
   }
 
-  /** By default a machine that is gone is waited for 20 seconds, longer than an operation takes. */
+  /** Shortens the default connect timeout of 20 s, which exceeds the operation timeout. */
   private static ManagedChannelBuilder<?> connectingSoon(ManagedChannelBuilder<?> channel) {
     return channel instanceof NettyChannelBuilder netty
         ? netty.withOption(ChannelOption.CONNECT_TIMEOUT_MILLIS, CONNECT_MILLIS_MAX)

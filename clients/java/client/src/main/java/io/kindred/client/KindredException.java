@@ -4,10 +4,10 @@ import io.grpc.Status;
 import java.util.Optional;
 
 /**
- * An operation failed. Says which class of failure it is ({@link #code()}), which one exactly
- * ({@link #reason()}), and what became of the write ({@link #outcome()}), which is never guessed.
+ * Thrown when an operation fails. It reports the class of failure ({@link #code()}), the specific
+ * cause ({@link #reason()}) and the write outcome ({@link #outcome()}), which is never a guess.
  *
- * <p>What is worth repeating has been repeated already when this is thrown: it tells of the last
+ * <p>The client has already retried transient failures, so the exception describes the last
  * attempt.
  */
 public class KindredException extends RuntimeException {
@@ -40,7 +40,7 @@ public class KindredException extends RuntimeException {
   }
 
   /**
-   * The class of failure.
+   * Returns the class of failure.
    *
    * @return the gRPC code
    */
@@ -49,50 +49,50 @@ public class KindredException extends RuntimeException {
   }
 
   /**
-   * What became of the write, over all its attempts: once one of them may have been applied, that a
-   * later one was not does not help.
+   * Returns the write outcome across all attempts. If any attempt may have been applied, the
+   * outcome is unknown even if a later attempt was rejected.
    *
-   * @return {@link WriteOutcome#NONE} for reads
+   * @return the outcome, or {@link WriteOutcome#NONE} for reads
    */
   public WriteOutcome outcome() {
     return outcome;
   }
 
   /**
-   * Why the last attempt failed.
+   * Returns why the last attempt failed.
    *
-   * @return {@link ErrorReason#UNSPECIFIED} where the server gave no reason
+   * @return the reason, or {@link ErrorReason#UNSPECIFIED} if the server gave none
    */
   public ErrorReason reason() {
     return detail().map(ErrorDetail::reason).orElse(ErrorReason.UNSPECIFIED);
   }
 
   /**
-   * What the server knew about the failure of the last attempt.
+   * Returns the server's error detail for the last attempt.
    *
-   * @return empty if the failure is of the connection, or of this client
+   * @return the detail, or empty for a connection or client-side failure
    */
   public Optional<ErrorDetail> detail() {
-    // A transient field is null in an exception that was serialized.
+    // Transient fields are null after deserialization.
     return detail == null ? Optional.empty() : detail;
   }
 
   /**
-   * The name of the write that failed, also where the client drew it: with it the write can be
-   * repeated, or {@linkplain KindredClient#writeOutcome asked after}.
+   * Returns the failed write's request ID, even if the client generated it. Use it to retry the
+   * write or to {@linkplain KindredClient#writeOutcome check its outcome}.
    *
-   * @return empty for reads
+   * @return the request ID, or empty for reads
    */
   public Optional<RequestId> requestId() {
     return requestId == null ? Optional.empty() : requestId;
   }
 
   /**
-   * Whether the same operation, with {@link #requestId()} if it is a write, may be tried again
-   * without a second effect.
+   * Returns whether the operation can be retried without being applied twice. A retried write must
+   * use the same {@link #requestId()}.
    *
-   * @return what the server says; where it says nothing, true unless it is a write of unknown
-   *     outcome that has no request id
+   * @return the server's assessment if there is one; otherwise true, except for a write that has an
+   *     unknown outcome and no request ID
    */
   public boolean safeToRetry() {
     return detail()
@@ -101,18 +101,18 @@ public class KindredException extends RuntimeException {
   }
 
   /**
-   * How often the operation was tried.
+   * Returns the number of attempts.
    *
-   * @return 0 if it was never begun
+   * @return the count, or 0 if the operation never started
    */
   public int attempts() {
     return attempts;
   }
 
   /**
-   * Where the last attempt was sent.
+   * Returns the endpoint of the last attempt.
    *
-   * @return {@code host:port}; empty if there was no attempt
+   * @return {@code host:port}, or empty if there was no attempt
    */
   public String endpoint() {
     return endpoint;

@@ -11,8 +11,8 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * A lock, which one process at a time holds. It is a key of a linearizable bucket that its holder
- * has put, and keeps alive; when the holder is gone, the key expires.
+ * A distributed lock that one process holds at a time. The holder creates a key in a linearizable
+ * bucket and keeps renewing its TTL. If the holder dies, the key expires.
  *
  * <pre>{@code
  * try (HeldLock lock = client.lock(Key.of("locks", "reports")).acquire()) {
@@ -52,49 +52,50 @@ public final class KindredLock {
   }
 
   /**
-   * Says after how long others get the lock of a holder that is gone. Default: 10 s.
+   * Sets how long the lock stays held after its holder dies. Default: 10 s.
    *
-   * @param span more than zero
-   * @return this lock, but for that
+   * @param span a positive duration
+   * @return a copy of this lock with the new setting
    */
   public KindredLock withTtl(Duration span) {
     return new KindredLock(client, engine, key, span, patience, holder);
   }
 
   /**
-   * Says how long to wait for others, including through node restarts. Default: forever.
+   * Sets how long to wait for the lock, including through node restarts. Default: forever.
    *
-   * @param wait zero: tries once
-   * @return this lock, but for that
+   * @param wait the maximum wait, or zero to try once
+   * @return a copy of this lock with the new setting
    */
   public KindredLock withPatience(Duration wait) {
     return new KindredLock(client, engine, key, ttl, Optional.of(wait), holder);
   }
 
   /**
-   * Says who holds the lock, for people to read. Default: the host's name and the process's id.
+   * Sets the human-readable name of the holder. Default: the hostname and process ID.
    *
-   * @param name any text
-   * @return this lock, but for that
+   * @param name any string
+   * @return a copy of this lock with the new setting
    */
   public KindredLock withHolder(String name) {
     return new KindredLock(client, engine, key, ttl, patience, Optional.of(name));
   }
 
   /**
-   * Waits until nobody else holds the lock, and takes it.
+   * Waits until the lock is free and acquires it.
    *
-   * @return the lock, to be closed
-   * @throws KindredException with {@link ErrorReason#KEY_EXISTS} if others hold it for too long
+   * @return the held lock, which the caller must close
+   * @throws KindredException with {@link ErrorReason#KEY_EXISTS} if the wait times out while the
+   *     lock is held
    */
   public HeldLock acquire() {
     return Blocking.call(this::acquireAsync);
   }
 
   /**
-   * Takes the lock as soon as nobody else holds it.
+   * Acquires the lock as soon as it is free.
    *
-   * @return the lock, to be closed; whoever cancels the future gives up the waiting
+   * @return the held lock, which the caller must close; cancel the future to stop waiting
    */
   public CompletableFuture<HeldLock> acquireAsync() {
     Acquisition acquisition = new Acquisition();
@@ -112,7 +113,7 @@ public final class KindredLock {
     return host + " " + ProcessHandle.current().pid();
   }
 
-  /** One attempt after the other until the lock is free, or patience is over. */
+  /** Retries until the lock is acquired or the wait times out. */
   private final class Acquisition {
     private final Context context = Context.current();
     private final CompletableFuture<HeldLock> result = new CompletableFuture<>();
@@ -121,8 +122,8 @@ public final class KindredLock {
     private int tries;
 
     /**
-     * The failure of a put that may have acquired the lock, or null. Retrying with its request ID
-     * finds out.
+     * The failure of a put that may have acquired the lock, or null. Retrying with the same request
+     * ID reveals the outcome.
      */
     private KindredException unresolved;
 
@@ -140,7 +141,7 @@ public final class KindredLock {
           client.when(Condition.absent()).returningCurrent().expiring(Expiry.after(ttl));
       AsyncConditionalWrites write =
           unresolved == null ? fresh : unresolved.requestId().map(fresh::named).orElse(fresh);
-      // An answer that comes when the lock has expired is of no use.
+      // A response that arrives after the lease has expired is useless.
       engine
           .within(ttl, context, () -> write.put(key, value))
           .whenComplete(
@@ -179,7 +180,7 @@ public final class KindredLock {
       if (result.complete(lock)) {
         lock.keep();
       } else {
-        // Nobody waits for it any more.
+        // The caller has stopped waiting.
         lock.releaseAsync();
       }
     }
@@ -203,7 +204,7 @@ public final class KindredLock {
       }
     }
 
-    /** Whether a node restart, a leader change or an overload can cause this failure. */
+    /** Returns true if a node restart, a leader change or overload can cause this failure. */
     private boolean isWorthWaiting(KindredException error) {
       if (context.isCancelled()) {
         return false;
@@ -239,7 +240,7 @@ public final class KindredLock {
         wait = wait.compareTo(left) < 0 ? wait : left;
       }
       if (!engine.later(wait, context, this::attempt)) {
-        // The client is closed, and says so.
+        // The client is closed, so this attempt fails with that error.
         attempt();
       }
     }

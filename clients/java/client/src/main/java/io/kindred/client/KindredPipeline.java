@@ -15,27 +15,31 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
 
 /**
- * Many operations over one stream to each node, answered in any order: the fast path.
+ * Multiplexes many operations over one stream per node, for the highest throughput. Responses
+ * arrive in any order.
  *
- * <p>Operations that are asked for while others are being written go together in one message. A
- * bounded number may be under way: whoever asks for one more waits until one of them has its
- * answer. An operation has at most 3 MiB; use the client for larger values. If a stream ends, what
- * has no answer is sent again over another, writes under the same request id.
+ * <p>Operations that are submitted while the stream is busy are batched into one message. The
+ * number of operations in flight is limited, and further calls block until one completes. An
+ * operation can be at most 3 MiB, so use the client directly for larger values. If a stream ends,
+ * pending operations are retried on another stream, and writes keep their request IDs.
  *
- * <p>Futures are completed by the threads that receive answers. What depends on them must not block
- * there, and must not ask for further operations of a full pipeline; use the {@code Async} methods
- * of {@link CompletableFuture}. Cancelling a future gives up the answer, not the operation.
+ * <p>Futures complete on the threads that receive responses. Dependent stages must not block or
+ * submit operations to a full pipeline. For such work, use the {@code Async} methods of {@link
+ * CompletableFuture}. Canceling a future discards the response, but the operation may still run.
  *
- * <p>Safe for use by many threads.
+ * <p>This class is thread-safe.
  */
 public final class KindredPipeline implements AutoCloseable {
 
   static final int DEFAULT_IN_FLIGHT_MAX = 1_024;
 
-  /** What surely fits into one message of the server's limit; larger ones go alone, unary. */
+  /**
+   * The largest operation that safely fits the server's message limit. Larger ones need a unary
+   * call.
+   */
   private static final int OPERATION_BYTES_MAX = 3 << 20;
 
-  /** How often operations are looked for whose time is up and whose stream does not say so. */
+  /** How often to check for operations that have passed their deadline without a response. */
   private static final long SWEEP_MILLIS = 50;
 
   private final Engine engine;
@@ -52,7 +56,7 @@ public final class KindredPipeline implements AutoCloseable {
   KindredPipeline(
       Engine engine, ReadOptions defaultRead, WriteOptions defaultWrite, int inFlightMax) {
     if (inFlightMax < 1) {
-      throw new IllegalArgumentException("inFlightMax is at least 1, not " + inFlightMax);
+      throw new IllegalArgumentException("inFlightMax must be at least 1, got " + inFlightMax);
     }
     this.engine = engine;
     this.defaultRead = defaultRead;
@@ -66,10 +70,10 @@ public final class KindredPipeline implements AutoCloseable {
   }
 
   /**
-   * Reads a key, as the client reads by default.
+   * Reads a key with the client's default options.
    *
-   * @param key which
-   * @return its state
+   * @param key the key
+   * @return the key's state
    */
   public CompletableFuture<GetResult> get(Key key) {
     return get(key, defaultRead);
@@ -78,9 +82,9 @@ public final class KindredPipeline implements AutoCloseable {
   /**
    * Reads a key.
    *
-   * @param key which
-   * @param options how
-   * @return its state
+   * @param key the key
+   * @param options the read options
+   * @return the key's state
    */
   public CompletableFuture<GetResult> get(Key key, ReadOptions options) {
     return submit(
@@ -94,11 +98,11 @@ public final class KindredPipeline implements AutoCloseable {
   }
 
   /**
-   * Stores a value blindly, as the bucket says.
+   * Stores a value without a context, using the bucket's blind write mode.
    *
-   * @param key where
-   * @param value what
-   * @return the name of the write, and the context for the next
+   * @param key the key
+   * @param value the value to store
+   * @return the write's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> put(Key key, Value value) {
     return put(key, value, PutOptions.DEFAULT);
@@ -107,10 +111,10 @@ public final class KindredPipeline implements AutoCloseable {
   /**
    * Stores a value.
    *
-   * @param key where
-   * @param value what
-   * @param options what it supersedes, when it expires, how it is written
-   * @return the name of the write, and the context for the next
+   * @param key the key
+   * @param value the value to store
+   * @param options the causality, expiration and write options
+   * @return the write's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> put(Key key, Value value, PutOptions options) {
     WriteOptions write = options.write().orElse(defaultWrite).identified();
@@ -125,10 +129,10 @@ public final class KindredPipeline implements AutoCloseable {
   }
 
   /**
-   * Deletes a key blindly, as the bucket says.
+   * Deletes a key without a context, using the bucket's blind write mode.
    *
-   * @param key which
-   * @return the name of the deletion, and the context for the next write
+   * @param key the key
+   * @return the deletion's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> delete(Key key) {
     return delete(key, DeleteOptions.DEFAULT);
@@ -137,9 +141,9 @@ public final class KindredPipeline implements AutoCloseable {
   /**
    * Deletes a key.
    *
-   * @param key which
-   * @param options what it supersedes, how it is written
-   * @return the name of the deletion, and the context for the next write
+   * @param key the key
+   * @param options the causality and write options
+   * @return the deletion's dot and the context for the next write
    */
   public CompletableFuture<WriteResult> delete(Key key, DeleteOptions options) {
     WriteOptions write = options.write().orElse(defaultWrite).identified();
@@ -154,23 +158,23 @@ public final class KindredPipeline implements AutoCloseable {
   }
 
   /**
-   * Changes when a key expires, and nothing else.
+   * Changes a key's expiration without changing its value.
    *
-   * @param key which
-   * @param expiry after a span, at a moment, or never
-   * @return whether there was a value
+   * @param key the key
+   * @param expiry a TTL, an absolute time, or no expiration
+   * @return whether the key had a value
    */
   public CompletableFuture<TouchResult> touch(Key key, Expiry expiry) {
     return touch(key, expiry, TouchOptions.DEFAULT);
   }
 
   /**
-   * Changes when a key expires, and nothing else.
+   * Changes a key's expiration without changing its value.
    *
-   * @param key which
-   * @param expiry after a span, at a moment, or never
-   * @param options what it applies to, how it is written
-   * @return whether there was a value
+   * @param key the key
+   * @param expiry a TTL, an absolute time, or no expiration
+   * @param options the context and write options
+   * @return whether the key had a value
    */
   public CompletableFuture<TouchResult> touch(Key key, Expiry expiry, TouchOptions options) {
     WriteOptions write = options.write().orElse(defaultWrite).identified();
@@ -182,8 +186,8 @@ public final class KindredPipeline implements AutoCloseable {
   }
 
   /**
-   * Waits until every operation has its answer, and ends the streams. The future of the last may be
-   * completed a moment later, so that what its callbacks do finds room.
+   * Waits for all operations to complete and closes the streams. The last future may complete just
+   * after this method returns, because an operation frees its slot before its callbacks run.
    */
   @Override
   public void close() {
@@ -194,7 +198,7 @@ public final class KindredPipeline implements AutoCloseable {
     sweeper.cancel(false);
     streams.forEach(
         (endpoint, stream) -> {
-          // Whoever closes the pipeline too must not end the stream again.
+          // A concurrent close must not half-close the stream a second time.
           if (streams.remove(endpoint, stream)) {
             stream.halfClose();
           }
@@ -211,12 +215,12 @@ public final class KindredPipeline implements AutoCloseable {
     PipelinedOperation<T> operation =
         new PipelinedOperation<>(key, message, attempts, decode, this::left);
     if (operation.bytes() > OPERATION_BYTES_MAX) {
-      // The server would end the stream, and with it all others.
+      // The server would end the stream, failing every other operation on it.
       operation.giveUp(
           AttemptFailure.ofTooLarge(
-              "an operation of a pipeline has at most "
+              "a pipelined operation must be at most "
                   + OPERATION_BYTES_MAX
-                  + " bytes, not "
+                  + " bytes, got "
                   + operation.bytes()));
       return operation;
     }
@@ -251,7 +255,7 @@ public final class KindredPipeline implements AutoCloseable {
       PipelineStream stream = stream(endpoint);
       handedOver = true;
       while (!stream.send(operation)) {
-        // It has ended, and has not come to say so.
+        // The stream has ended but has not notified the pipeline yet.
         streams.remove(endpoint, stream);
         stream = stream(endpoint);
       }
@@ -270,13 +274,13 @@ public final class KindredPipeline implements AutoCloseable {
     long now = System.nanoTime();
     for (PipelinedOperation<?> operation : inFlight) {
       if (operation.isOver(now)) {
-        // Not here: what the caller does then must not hold up the timer.
+        // Use the executor so that the caller's callbacks can't block the timer.
         engine.execute(operation::expire);
       }
     }
   }
 
-  /** What streams tell of. */
+  /** Handles events from the streams. */
   private final class StreamOwner implements PipelineStream.Owner {
     @Override
     public void ended(PipelineStream stream) {

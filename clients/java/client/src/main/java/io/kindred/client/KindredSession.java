@@ -1,15 +1,14 @@
 package io.kindred.client;
 
 /**
- * Operations that follow one another, and wait for their answers: each reads at least what the one
- * before on the same key saw or wrote, at any level and through any node, and each write supersedes
- * what the session has seen of its key. Operations on one key run one after the other, also when
- * several threads ask for them.
+ * A blocking session that provides read-your-writes and monotonic reads for each key, at any
+ * consistency level and through any node. Each write replaces the versions that the session has
+ * seen. Operations on the same key run one at a time, even across threads.
  *
- * <p>A session remembers the contexts of the keys that it used last. What it says of a key that it
- * has forgotten is as of one that it never saw: a read may be stale, and a write is blind.
+ * <p>A session caches the contexts of its most recently used keys. It treats an evicted key like
+ * one that it has never seen: a read may be stale, and a write is blind.
  *
- * <p>Safe for use by many threads.
+ * <p>This class is thread-safe.
  */
 public final class KindredSession {
 
@@ -20,9 +19,9 @@ public final class KindredSession {
   }
 
   /**
-   * The asynchronous view of this session.
+   * Returns an asynchronous view of this session.
    *
-   * @return a session that shares what is remembered
+   * @return a session that shares this session's contexts
    */
   public KindredAsyncSession async() {
     return async;
@@ -31,9 +30,9 @@ public final class KindredSession {
   /**
    * Reads a key.
    *
-   * @param key which
-   * @return its state, which is never older than what the session knows
-   * @throws KindredException if it fails
+   * @param key the key
+   * @return the key's state, which is never older than the state that the session has seen
+   * @throws KindredException if the operation fails
    */
   public GetResult get(Key key) {
     return Blocking.call(() -> async.get(key));
@@ -42,83 +41,88 @@ public final class KindredSession {
   /**
    * Reads a key.
    *
-   * @param key which
-   * @param options how; the minimal context is that of the session if it has one
-   * @return its state, which is never older than what the session knows
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param options the read options; the session's context, if any, overrides the minimum context
+   * @return the key's state, which is never older than the state that the session has seen
+   * @throws KindredException if the operation fails
    */
   public GetResult get(Key key, ReadOptions options) {
     return Blocking.call(() -> async.get(key, options));
   }
 
   /**
-   * Stores a value in place of what the session has seen of the key, or blindly if it has not.
+   * Stores a value, replacing the versions that the session has seen. The write is blind if the
+   * session has not seen the key.
    *
-   * @param key where
-   * @param value what
-   * @return the name of the write
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param value the value to store
+   * @return the result of the write
+   * @throws KindredException if the operation fails
    */
   public WriteResult put(Key key, Value value) {
     return Blocking.call(() -> async.put(key, value));
   }
 
   /**
-   * Stores a value in place of what the session has seen of the key, or blindly if it has not.
+   * Stores a value, replacing the versions that the session has seen. The write is blind if the
+   * session has not seen the key.
    *
-   * @param key where
-   * @param value what
-   * @param options when it expires, how it is written; without a causality, which is the session's
-   * @return the name of the write
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param value the value to store
+   * @param options the expiration and write options; must not set a causality, which the session
+   *     provides
+   * @return the result of the write
+   * @throws KindredException if the operation fails
    */
   public WriteResult put(Key key, Value value, PutOptions options) {
     return Blocking.call(() -> async.put(key, value, options));
   }
 
   /**
-   * Deletes what the session has seen of the key, or blindly if it has not.
+   * Deletes the versions that the session has seen. The delete is blind if the session has not seen
+   * the key.
    *
-   * @param key which
-   * @return the name of the deletion
-   * @throws KindredException if it fails
+   * @param key the key
+   * @return the result of the delete
+   * @throws KindredException if the operation fails
    */
   public WriteResult delete(Key key) {
     return Blocking.call(() -> async.delete(key));
   }
 
   /**
-   * Deletes what the session has seen of the key, or blindly if it has not.
+   * Deletes the versions that the session has seen. The delete is blind if the session has not seen
+   * the key.
    *
-   * @param key which
-   * @param options how it is written; without a causality, which is the session's
-   * @return the name of the deletion
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param options the write options; must not set a causality, which the session provides
+   * @return the result of the delete
+   * @throws KindredException if the operation fails
    */
   public WriteResult delete(Key key, DeleteOptions options) {
     return Blocking.call(() -> async.delete(key, options));
   }
 
   /**
-   * Changes a key, as {@link KindredClient#update(Key, Update.Step)} does.
+   * Updates a key like {@link KindredClient#update(Key, Update.Step)}.
    *
-   * @param key which
-   * @param step makes the new value
-   * @return what the key holds then
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param step computes the new value
+   * @return the key's state after the update
+   * @throws KindredException if the operation fails
    */
   public UpdateResult update(Key key, Update.Step step) {
     return Blocking.call(() -> async.update(key, step));
   }
 
   /**
-   * Changes a key, as {@link KindredClient#update(Key, Update.Step, UpdateOptions)} does.
+   * Updates a key like {@link KindredClient#update(Key, Update.Step, UpdateOptions)}.
    *
-   * @param key which
-   * @param step makes the new value
-   * @param options how to read, resolve and write
-   * @return what the key holds then
-   * @throws KindredException if it fails
+   * @param key the key
+   * @param step computes the new value
+   * @param options the read, resolver and write options
+   * @return the key's state after the update
+   * @throws KindredException if the operation fails
    */
   public UpdateResult update(Key key, Update.Step step, UpdateOptions options) {
     return Blocking.call(() -> async.update(key, step, options));

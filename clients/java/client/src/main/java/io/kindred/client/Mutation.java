@@ -2,29 +2,30 @@ package io.kindred.client;
 
 import java.util.Optional;
 
-/** One write of a batch. */
+/** One write in a batch. */
 public sealed interface Mutation {
 
   /**
-   * Which key it is for.
+   * Returns the key to write.
    *
    * @return the key
    */
   Key key();
 
   /**
-   * How it is written.
+   * Returns the mutation's write options.
    *
-   * @return empty: as the batch says
+   * @return the options, or empty to use the batch's
    */
   Optional<WriteOptions> write();
 
   /**
    * Stores a value.
    *
-   * @param key where
-   * @param value what
-   * @param options how; without {@link PutOptions#write()}, as the batch says
+   * @param key the key
+   * @param value the value to store
+   * @param options the put options; the batch's write options apply if {@link PutOptions#write()}
+   *     is empty
    */
   record Put(Key key, Value value, PutOptions options) implements Mutation {
     @Override
@@ -36,8 +37,9 @@ public sealed interface Mutation {
   /**
    * Deletes a key.
    *
-   * @param key which
-   * @param options how; without {@link DeleteOptions#write()}, as the batch says
+   * @param key the key
+   * @param options the delete options; the batch's write options apply if {@link
+   *     DeleteOptions#write()} is empty
    */
   record Delete(Key key, DeleteOptions options) implements Mutation {
     @Override
@@ -49,8 +51,8 @@ public sealed interface Mutation {
   /**
    * Stores a value.
    *
-   * @param key where
-   * @param value what
+   * @param key the key
+   * @param value the value to store
    * @return the mutation, with default options
    */
   static Mutation put(Key key, Value value) {
@@ -60,7 +62,7 @@ public sealed interface Mutation {
   /**
    * Deletes a key.
    *
-   * @param key which
+   * @param key the key
    * @return the mutation, with default options
    */
   static Mutation delete(Key key) {

@@ -8,21 +8,22 @@ import java.security.cert.CertificateNotYetValidException;
 import java.util.Optional;
 
 /**
- * Why an endpoint could not be reached, for people. gRPC says "io exception", and leaves the reason
- * to the causes.
+ * A human-readable explanation of a connection failure. gRPC reports only "io exception" and leaves
+ * the reason in the cause chain. The conformance suite requires every client to describe these
+ * failures in the same words.
  *
- * @param text what is wrong, and what to do
- * @param mistake it stays so until somebody changes a certificate, a clock or the settings of the
- *     client
+ * @param text the problem and how to fix it
+ * @param mistake true if the failure persists until a certificate, a clock or the client's
+ *     configuration is fixed
  */
 record NoConnection(String text, boolean mistake) {
 
   private static final String CERTIFICATE = "the certificate of the node ";
 
-  /** A chain of causes that is longer goes in circles. */
+  /** A longer cause chain is assumed to be a cycle. */
   private static final int CAUSES_MAX = 20;
 
-  /** Empty if the status is about something else. */
+  /** Returns empty if the status is not a recognized connection failure. */
   static Optional<NoConnection> of(Status status) {
     if (status.getCode() != Status.Code.UNAVAILABLE) {
       return Optional.empty();
@@ -56,25 +57,25 @@ record NoConnection(String text, boolean mistake) {
     }
     if (words.startsWith("not an SSL/TLS record")) {
       return mistake(
-          "the port speaks plain text, and not TLS: leave tls out, or set up TLS on the node");
+          "the port speaks plain text, and not TLS: remove the tls option, or enable TLS on the node");
     }
     if (words.startsWith("unable to find valid certification path")) {
       return mistake(
           CERTIFICATE
-              + "is signed by an authority that is not trusted here: give that of its cluster to"
-              + " tls");
+              + "is signed by an authority that is not trusted here: pass the cluster's CA"
+              + " certificate to tls");
     }
     if (words.startsWith("No subject alternative") || words.startsWith("No name matching")) {
-      // Netty adds all names of all certificates.
+      // Netty appends every name from every certificate.
       String problem = words.replaceFirst(" found for .*", "");
       return mistake(
-          CERTIFICATE + "is for another host: connect to one that it names (" + problem + ")");
+          CERTIFICATE + "is for another host: use a hostname that it lists (" + problem + ")");
     }
     if (words.startsWith("Extended key usage does not permit")) {
       return mistake(CERTIFICATE + "was made for another use, such as that of a client");
     }
     if (cause instanceof UnknownHostException) {
-      return Optional.of(new NoConnection("its name cannot be resolved", false));
+      return Optional.of(new NoConnection("the hostname cannot be resolved", false));
     }
     if (cause instanceof ConnectException) {
       boolean refused = words.contains("Connection refused");

@@ -22,18 +22,18 @@ import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /**
- * The stream of a pipeline to one node. One thread at a time writes: what is queued while it does
- * goes into the next message, so that groups grow by themselves as the load does.
+ * A pipeline's stream to one node. One thread writes at a time. Operations that are queued during a
+ * write go into the next message, so batches grow with the load.
  */
 final class PipelineStream {
 
   private static final int GROUP_OPERATIONS_MAX = 1_000;
   private static final int GROUP_BYTES_MAX = 1 << 20;
 
-  /** How many messages of answers may be on their way. */
+  /** The number of response messages to request in advance. */
   private static final int RESPONSES_AHEAD = 64;
 
-  /** Who is told what becomes of operations that have no answer. */
+  /** Receives notifications about ended streams and failed operations. */
   interface Owner {
     void ended(PipelineStream stream);
 
@@ -50,7 +50,7 @@ final class PipelineStream {
   private final Queue<PipelinedOperation<?>> queue = new ConcurrentLinkedQueue<>();
   private final Map<Long, PipelinedOperation<?>> unanswered = new ConcurrentHashMap<>();
 
-  /** How often writing was asked for since the writer last looked. */
+  /** The number of wakeups since the writer last checked the queue. */
   private final AtomicInteger wanted = new AtomicInteger();
 
   private final BearerToken.Sent token = new BearerToken.Sent();
@@ -58,7 +58,7 @@ final class PipelineStream {
   private long nextId;
   private volatile AttemptFailure end;
 
-  /** The client has another token, and the stream ends when nothing on it waits for an answer. */
+  /** True if the token was rotated. The stream closes once it has no pending operations. */
   private volatile boolean leaving;
 
   PipelineStream(Endpoint endpoint, Executor executor, Owner owner) {
@@ -75,7 +75,7 @@ final class PipelineStream {
                     .withOption(BearerToken.SENT, token));
   }
 
-  /** Opens a stream, which outlives the context of whoever happens to need it first. */
+  /** Opens a stream in the root context, so that it outlives the first caller's context. */
   static PipelineStream open(Endpoint endpoint, Executor executor, Owner owner) {
     Context previous = Context.ROOT.attach();
     try {
@@ -93,9 +93,9 @@ final class PipelineStream {
   }
 
   /**
-   * Takes an operation.
+   * Queues an operation.
    *
-   * @return false if the stream has ended: take another one
+   * @return false if the stream has ended and the caller must use another
    */
   boolean send(PipelinedOperation<?> operation) {
     queue.add(operation);
@@ -106,7 +106,7 @@ final class PipelineStream {
     return true;
   }
 
-  /** Says that nothing more comes. Everything has its answer by now. */
+  /** Closes the sending side. All operations must have completed. */
   void halfClose() {
     call.halfClose();
   }
@@ -118,7 +118,7 @@ final class PipelineStream {
     try {
       executor.execute(this::write);
     } catch (RejectedExecutionException closed) {
-      // The client was closed under the pipeline; somebody has to tell the operations.
+      // The client was closed before the pipeline. Run inline so that the operations fail.
       write();
     }
   }
@@ -144,7 +144,8 @@ final class PipelineStream {
       if (next == null || (bytes > 0 && bytes + next.bytes() > GROUP_BYTES_MAX)) {
         break;
       }
-      // Not the one that was looked at, if that was taken back because the stream has ended.
+      // This may differ from the peeked operation if send() removed that one after the stream
+      // ended.
       PipelinedOperation<?> operation = queue.poll();
       if (operation == null) {
         break;
@@ -174,14 +175,14 @@ final class PipelineStream {
         && token.isRenewed()) {
       leaving = true;
       owner.ended(this);
-      owner.failed(operation, notSent("the stream was opened with an earlier token"));
+      owner.failed(operation, notSent("the stream was opened with an outdated token"));
     } else if (status.isPresent()) {
       owner.failed(operation, AttemptFailure.ofItem(status.get(), endpoint.address()));
     } else {
       operation.answer(result);
     }
     if (leaving && unanswered.isEmpty() && queue.isEmpty()) {
-      call.cancel("the client has another token", null);
+      call.cancel("the token was rotated", null);
     }
   }
 
@@ -199,8 +200,8 @@ final class PipelineStream {
     }
     owner.ended(this);
     sent.forEach(operation -> owner.leftBehind(operation, failure));
-    // Whatever ended the stream, it was not one of these.
-    AttemptFailure notBegun = notSent("the pipeline ended before: " + failure.message());
+    // These operations were never sent, so they can't have caused the stream to end.
+    AttemptFailure notBegun = notSent("the stream ended before the operation was sent: " + failure.message());
     unsent.forEach(operation -> owner.failed(operation, notBegun));
   }
 

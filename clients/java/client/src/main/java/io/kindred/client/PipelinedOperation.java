@@ -12,9 +12,9 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 
 /**
- * One operation of a pipeline over all its attempts, and the future of its answer.
+ * One pipelined operation across all of its attempts. It is also the future of its result.
  *
- * @param <T> the answer
+ * @param <T> the result type
  */
 final class PipelinedOperation<T> extends CompletableFuture<T> {
 
@@ -41,7 +41,7 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     this.onLeave = onLeave;
   }
 
-  /** The size of its message, but for the few bytes that differ from attempt to attempt. */
+  /** Returns the message size, excluding the few bytes that vary between attempts. */
   int bytes() {
     return bytes;
   }
@@ -50,7 +50,7 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     return key;
   }
 
-  /** Where it was sent last; null: nowhere yet. */
+  /** Returns the endpoint of the last attempt, or null if there was none. */
   synchronized Endpoint endpoint() {
     return endpoint;
   }
@@ -60,7 +60,7 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     attempts.begin();
   }
 
-  /** The message of this attempt, with the time that is left. */
+  /** Builds this attempt's message with the remaining timeout. */
   synchronized Operation message(long id) {
     Duration remaining = attempts.remaining();
     if (attempts.maybeApplied()) {
@@ -68,7 +68,7 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     }
     return message
         .setId(id)
-        // The server refuses a timeout of nothing; one of a nanosecond ends as soon.
+        // The server rejects a zero timeout. One nanosecond expires just as quickly.
         .setTimeout(Requests.duration(remaining.isZero() ? Duration.ofNanos(1) : remaining))
         .build();
   }
@@ -85,14 +85,14 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     complete(answer);
   }
 
-  /** Notes that the attempt failed; how long to wait before the next. Fails if there is none. */
+  /** Records a failed attempt and returns the retry delay, or fails the operation. */
   Optional<Duration> failed(AttemptFailure failure) {
     return failed(failure, failure);
   }
 
   /**
-   * Notes that the stream of the attempt ended; how long to wait before the next. Whatever ended it
-   * was perhaps another operation: so it counts as a connection that broke.
+   * Records that the attempt's stream ended and returns the retry delay. Another operation may have
+   * caused the error, so it is treated as a broken connection.
    */
   Optional<Duration> streamEnded(AttemptFailure end) {
     return failed(end.ofStream(), end.asUnavailable());
@@ -118,19 +118,19 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     synchronized (this) {
       error = attempts.finallyFailed(failure);
     }
-    // Whoever waits for the answer goes on without the lock.
+    // Complete the future outside the lock, because this runs the caller's callbacks.
     fail(error);
   }
 
-  /** Whether it has ended by other means than its answer, or should have. */
+  /** Returns true if the future is already complete or the deadline has passed. */
   boolean isOver(long nowNanos) {
     return isDone() || attempts.isExpired(nowNanos);
   }
 
-  /** Ends what is over: the stream has had no answer, and tells of no failure. */
+  /** Ends an operation for which the stream delivered neither a response nor an error. */
   void expire() {
     if (isDone()) {
-      // The caller has completed the future, for example by orTimeout.
+      // The caller has completed the future, for example with orTimeout.
       leave();
       return;
     }
@@ -139,7 +139,7 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
       error =
           attempts.finallyFailed(
               AttemptFailure.ofCall(
-                  Status.DEADLINE_EXCEEDED.withDescription("no answer on the pipeline in time"),
+                  Status.DEADLINE_EXCEEDED.withDescription("timed out waiting for a pipeline response"),
                   new Metadata(),
                   true,
                   endpoint == null ? "" : endpoint.address()));
@@ -161,7 +161,7 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     return cancelled;
   }
 
-  /** Makes room for another operation, before those who wait for the answer ask for one. */
+  /** Frees the operation's slot before its callbacks can submit another operation. */
   private void leave() {
     if (left.compareAndSet(false, true)) {
       onLeave.accept(this);

@@ -3,16 +3,16 @@ package io.kindred.client;
 import com.google.protobuf.ByteString;
 
 /**
- * What callers name in the place of a bucket, taken apart.
+ * A parsed {@code bucket} or {@code bucket/group} name.
  *
- * @param bucket the bucket alone
- * @param group the group behind the first slash; no bytes: none
+ * @param bucket the bucket name
+ * @param group the part after the first slash, or empty if there is no group
  */
 record Place(String bucket, ByteString group) {
 
   /**
-   * Splits a name. With nothing behind the slash, the server refuses it. Without that, a program
-   * that forgot the group would meet the keys that have none.
+   * Parses a name. A trailing slash stays in the bucket name so that the server rejects it.
+   * Otherwise, a program that forgot the group would silently access the ungrouped keys.
    */
   static Place of(String name) {
     int slash = name.indexOf('/');

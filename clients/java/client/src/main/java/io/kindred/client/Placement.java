@@ -11,8 +11,8 @@ import net.jpountz.xxhash.XXHash64;
 import net.jpountz.xxhash.XXHashFactory;
 
 /**
- * Where the keys of one bucket live: token, partition and homes of a key, as the nodes compute
- * them. See docs/internals/placement.md.
+ * The placement table of one bucket. Computes a key's token, partition and replicas the same way as
+ * the nodes. See docs/internals/placement.md.
  */
 final class Placement {
 
@@ -34,9 +34,9 @@ final class Placement {
   }
 
   /**
-   * Checks the table of a node.
+   * Validates a table that a node returned.
    *
-   * @throws IllegalArgumentException if the table does not hold together, or its hash is unknown
+   * @throws IllegalArgumentException if the table is inconsistent or uses an unknown hash
    */
   static Placement of(GetPlacementResponse table) {
     if (!table.getHash().startsWith(HASH)) {
@@ -44,19 +44,19 @@ final class Placement {
     }
     int bits = table.getPartitionBits();
     if (bits < 0 || bits > 16 || table.getReplication() < 1) {
-      throw new IllegalArgumentException("no table of homes");
+      throw new IllegalArgumentException("invalid placement table");
     }
     if (table.getHomesCount() != (1 << bits) * table.getReplication()
         || table.getHomesList().stream()
             .anyMatch(node -> node < 0 || node >= table.getNodesCount())) {
-      throw new IllegalArgumentException("the table of homes does not hold together");
+      throw new IllegalArgumentException("inconsistent placement table");
     }
     return new Placement(table);
   }
 
   /**
-   * The place of a key on the ring: xxh64 of the bucket, a zero byte and the key; of a key in a
-   * group that of the bucket, a byte 1, the length of the group as one byte, and the group.
+   * Returns a key's ring position: the xxh64 of the bucket, a zero byte and the key. For a grouped
+   * key, the input is the bucket, the byte 1, the group's length as one byte, and the group.
    */
   static long token(Key key) {
     Place place = key.place();
@@ -77,9 +77,9 @@ final class Placement {
     return ByteString.copyFrom(bytes);
   }
 
-  /** The top bits of a token. */
+  /** Returns the top bits of a token. */
   static int partition(long token, int bits) {
-    // A shift by 64 is a shift by none.
+    // Java treats a shift by 64 as a shift by 0.
     return bits == 0 ? 0 : (int) (token >>> (Long.SIZE - bits));
   }
 
@@ -87,12 +87,11 @@ final class Placement {
     return topologyEpoch;
   }
 
-  /** The addresses of all nodes. */
   Stream<String> nodeAddresses() {
     return nodes.stream().map(PlacementNode::getAddress);
   }
 
-  /** The addresses of the homes of a key, best first. */
+  /** Returns the addresses of a key's replicas, in preference order. */
   List<String> homeAddresses(Key key) {
     return homes(key).map(node -> nodes.get(node).getAddress()).toList();
   }

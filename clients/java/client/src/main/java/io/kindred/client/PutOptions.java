@@ -3,32 +3,31 @@ package io.kindred.client;
 import java.util.Optional;
 
 /**
- * What a put supersedes, when the value expires, and how it is written.
+ * Options for a put.
  *
- * @param causality a context or a blind mode; empty: blind, as the bucket says
- * @param expiry when the value expires: {@link Expiry.After}, {@link Expiry.At} or {@link
- *     Expiry.Keep}; empty: as the bucket says
- * @param write how to write; empty: the default of the client
+ * @param causality a context or a blind write mode, or empty for the bucket's blind write mode
+ * @param expiry {@link Expiry.After}, {@link Expiry.At} or {@link Expiry.Keep}, or empty for the
+ *     bucket's default
+ * @param write the write options, or empty for the client's defaults
  */
 public record PutOptions(
     Optional<Causality> causality, Optional<Expiry> expiry, Optional<WriteOptions> write) {
 
-  /** Everything as the bucket and the client say. */
+  /** Uses the bucket's and the client's defaults. */
   public static final PutOptions DEFAULT =
       new PutOptions(Optional.empty(), Optional.empty(), Optional.empty());
 
   public PutOptions {
-    // Checks that the expiry is one that a put can have.
     if (expiry.isPresent() && expiry.get() instanceof Expiry.Never) {
       throw new IllegalArgumentException(
-          "a put has no expiry Never: leave it out, or touch the key");
+          "Expiry.Never is not valid for a put: omit the expiry, or touch the key");
     }
   }
 
   /**
-   * Says what the put supersedes.
+   * Sets which versions the put replaces.
    *
-   * @param superseded a context of the same key, or a blind mode
+   * @param superseded a context of the same key, or a blind write mode
    * @return the options
    */
   public static PutOptions replacing(Causality superseded) {
@@ -36,30 +35,30 @@ public record PutOptions(
   }
 
   /**
-   * Says what the put supersedes.
+   * Sets which versions the put replaces.
    *
-   * @param superseded a context of the same key, or a blind mode
-   * @return these options, but for that
+   * @param superseded a context of the same key, or a blind write mode
+   * @return a copy of these options with the new setting
    */
   public PutOptions withCausality(Causality superseded) {
     return new PutOptions(Optional.of(superseded), expiry, write);
   }
 
   /**
-   * Says when the value expires.
+   * Sets the value's expiration.
    *
-   * @param time after a span, at a moment, or as what is superseded
-   * @return these options, but for that
+   * @param time a TTL, an absolute time, or the expiration of the replaced value
+   * @return a copy of these options with the new setting
    */
   public PutOptions withExpiry(Expiry time) {
     return new PutOptions(causality, Optional.of(time), write);
   }
 
   /**
-   * Says how to write.
+   * Sets the write options.
    *
-   * @param options in place of the default of the client
-   * @return these options, but for that
+   * @param options the options to use instead of the client's defaults
+   * @return a copy of these options with the new setting
    */
   public PutOptions withWrite(WriteOptions options) {
     return new PutOptions(causality, expiry, Optional.of(options));

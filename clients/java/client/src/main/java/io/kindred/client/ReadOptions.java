@@ -5,10 +5,10 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalInt;
 
-/** How a read is carried out. What is not set is as the bucket says. */
+/** Options for a read. Unset options use the bucket's defaults. */
 public final class ReadOptions {
 
-  /** As the bucket says. */
+  /** Uses the bucket's defaults. */
   public static final ReadOptions DEFAULT = builder().build();
 
   private final Optional<Consistency> consistency;
@@ -28,7 +28,7 @@ public final class ReadOptions {
   }
 
   /**
-   * Begins with nothing set.
+   * Creates a builder with no options set.
    *
    * @return a new builder
    */
@@ -37,9 +37,9 @@ public final class ReadOptions {
   }
 
   /**
-   * Sets the level, and nothing else.
+   * Creates options that set only the consistency level.
    *
-   * @param level how many replicas must answer
+   * @param level how many replicas must respond
    * @return the options
    */
   public static ReadOptions at(Consistency level) {
@@ -47,7 +47,7 @@ public final class ReadOptions {
   }
 
   /**
-   * Begins with these options.
+   * Creates a builder that starts from these options.
    *
    * @return a new builder
    */
@@ -63,54 +63,54 @@ public final class ReadOptions {
   }
 
   /**
-   * The level.
+   * Returns the consistency level.
    *
-   * @return empty: as the bucket says, or a number of replicas
+   * @return the level, or empty if the bucket's default or a replica count applies
    */
   public Optional<Consistency> consistency() {
     return consistency;
   }
 
   /**
-   * The number of replicas that must answer, in place of a level.
+   * Returns the number of replicas that must respond, which is an alternative to a level.
    *
-   * @return empty: as the level says
+   * @return the count, or empty if the consistency level applies
    */
   public OptionalInt replicas() {
     return replicas;
   }
 
   /**
-   * What the answer must include.
+   * Returns the context that the response must include.
    *
-   * @return empty: no such demand
+   * @return the minimum context, or empty if there is none
    */
   public Optional<CausalContext> minContext() {
     return minContext;
   }
 
   /**
-   * What to do when the key holds several versions.
+   * Returns how the read handles siblings.
    *
-   * @return empty: answer all
+   * @return the mode, or empty to return all siblings
    */
   public Optional<ConflictMode> onConflict() {
     return onConflict;
   }
 
   /**
-   * Whether the data of the values are left out of the answer.
+   * Returns whether the response omits the values' data.
    *
-   * @return false: the data come along
+   * @return true if the data is omitted
    */
   public boolean omitData() {
     return omitData;
   }
 
   /**
-   * The weaker levels that are accepted if the one asked for cannot be met.
+   * Returns the weaker levels to accept if the requested level can't be met.
    *
-   * @return in this order; empty: none
+   * @return the levels in order of preference, possibly none
    */
   public List<Consistency> fallback() {
     return fallback;
@@ -128,9 +128,9 @@ public final class ReadOptions {
     private Builder() {}
 
     /**
-     * Sets the level, in place of a number of replicas.
+     * Sets the consistency level and clears the replica count.
      *
-     * @param level how many replicas must answer
+     * @param level how many replicas must respond
      * @return this builder
      */
     public Builder consistency(Consistency level) {
@@ -140,9 +140,9 @@ public final class ReadOptions {
     }
 
     /**
-     * Sets the number of replicas that must answer, in place of a level.
+     * Sets the number of replicas that must respond and clears the consistency level.
      *
-     * @param number 1 to N
+     * @param number a count from 1 to N
      * @return this builder
      */
     public Builder replicas(int number) {
@@ -152,7 +152,8 @@ public final class ReadOptions {
     }
 
     /**
-     * Demands that the answer includes what a context covers: read your writes at any level.
+     * Requires the response to include the versions that a context covers. This provides
+     * read-your-writes at any consistency level.
      *
      * @param context a context of the same key
      * @return this builder
@@ -163,9 +164,9 @@ public final class ReadOptions {
     }
 
     /**
-     * Says what to do when the key holds several versions.
+     * Sets how the read handles siblings.
      *
-     * @param mode answer all, answer the last, or fail
+     * @param mode whether to return all siblings, return the latest, or fail
      * @return this builder
      */
     public Builder onConflict(ConflictMode mode) {
@@ -174,9 +175,9 @@ public final class ReadOptions {
     }
 
     /**
-     * Leaves the data of the values out of the answer.
+     * Omits the values' data from the response.
      *
-     * @param omit whether to
+     * @param omit true to omit the data
      * @return this builder
      */
     public Builder omitData(boolean omit) {
@@ -185,9 +186,9 @@ public final class ReadOptions {
     }
 
     /**
-     * Accepts weaker levels if the one asked for cannot be met; the report tells which it was.
+     * Accepts weaker levels if the requested level can't be met. The report shows which was used.
      *
-     * @param levels none stronger than the one before
+     * @param levels the levels, from strongest to weakest
      * @return this builder
      */
     public Builder fallback(Consistency... levels) {
@@ -196,7 +197,7 @@ public final class ReadOptions {
     }
 
     /**
-     * Ends the building.
+     * Builds the options.
      *
      * @return the options
      */

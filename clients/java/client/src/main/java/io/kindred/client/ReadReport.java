@@ -3,15 +3,15 @@ package io.kindred.client;
 import java.util.Optional;
 
 /**
- * How a read came to its answer.
+ * Details of how a read was executed.
  *
- * @param achieved the level that was met; empty if a number of replicas was asked for
- * @param replicasAsked how many replicas were asked
- * @param replicasAnswered how many of these had answered
- * @param replicasAgreed how many of these held the state that was answered already
- * @param repairStarted whether replicas that were behind are being brought up to date
- * @param coordinator the id of the node that coordinated the read
- * @param topologyEpoch the version of the layout that said which replicas to ask
+ * @param achieved the level that was met, or empty if the request specified a replica count
+ * @param replicasAsked how many replicas were contacted
+ * @param replicasAnswered how many of those replicas responded
+ * @param replicasAgreed how many of the responding replicas already had the returned state
+ * @param repairStarted whether read repair was started for stale replicas
+ * @param coordinator the ID of the node that coordinated the read
+ * @param topologyEpoch the map version that was used to choose the replicas
  */
 public record ReadReport(
     Optional<Consistency> achieved,

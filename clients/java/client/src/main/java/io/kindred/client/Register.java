@@ -2,7 +2,7 @@ package io.kindred.client;
 
 import java.util.Optional;
 
-/** Holds what was assigned last. */
+/** A CRDT that keeps the most recently assigned value. */
 public final class Register {
 
   private final AsyncRegister async;
@@ -14,9 +14,9 @@ public final class Register {
   /**
    * Assigns a value.
    *
-   * @param value what the register holds from then on
-   * @return what it holds then; that of somebody else if they were later
-   * @throws KindredException if it fails
+   * @param value the new value
+   * @return the resulting value, which is another client's if that assignment was later
+   * @throws KindredException if the operation fails
    */
   public Optional<Value> assign(Value value) {
     return Blocking.call(() -> async.assign(value));
@@ -25,8 +25,8 @@ public final class Register {
   /**
    * Reads the register.
    *
-   * @return empty where nobody has assigned anything
-   * @throws KindredException if it fails
+   * @return the value, or empty if none has been assigned
+   * @throws KindredException if the operation fails
    */
   public Optional<Value> value() {
     return Blocking.call(() -> async.value());

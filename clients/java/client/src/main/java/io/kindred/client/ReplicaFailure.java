@@ -1,9 +1,9 @@
 package io.kindred.client;
 
 /**
- * A replica that did not do its part.
+ * A replica that failed to handle a request.
  *
- * @param nodeId the id of the node
- * @param reason why
+ * @param nodeId the replica's node ID
+ * @param reason why the replica failed
  */
 public record ReplicaFailure(String nodeId, ErrorReason reason) {}

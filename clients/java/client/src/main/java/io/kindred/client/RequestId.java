@@ -6,18 +6,16 @@ import java.security.SecureRandom;
 import java.util.HexFormat;
 
 /**
- * The name of one logical write, the same for each of its attempts: 16 bytes. A write with it
- * counts once, however often and through whichever nodes it is sent. The client gives every write a
- * random one; give your own to repeat a write after a restart, or to ask for its {@linkplain
+ * A 16-byte ID that identifies one logical write across all of its attempts. The write is applied
+ * once, no matter how often or through which nodes it is sent. The client generates a random ID for
+ * every write. Provide your own to retry a write after a restart or to check its {@linkplain
  * KindredClient#writeOutcome outcome}.
  */
 public final class RequestId {
 
   private static final int SIZE = 16;
 
-  /**
-   * The generators of the JDK that cost less have 64 bits of state: too few for a name for ever.
-   */
+  /** The JDK's cheaper generators have only 64 bits of state, which is too few for unique IDs. */
   private static final SecureRandom RANDOM = new SecureRandom();
 
   private final ByteString id;
@@ -27,9 +25,9 @@ public final class RequestId {
   }
 
   /**
-   * Draws a new one.
+   * Generates a random request ID.
    *
-   * @return 16 random bytes
+   * @return an ID of 16 random bytes
    */
   public static RequestId random() {
     byte[] id = new byte[SIZE];
@@ -38,22 +36,22 @@ public final class RequestId {
   }
 
   /**
-   * Takes one that was stored.
+   * Restores a request ID from its bytes.
    *
    * @param id exactly 16 bytes
-   * @return the request id
-   * @throws IllegalArgumentException if there are more or fewer bytes
+   * @return the request ID
+   * @throws IllegalArgumentException if the length is not 16
    */
   public static RequestId copyOf(byte[] id) {
     if (id.length != SIZE) {
-      throw new IllegalArgumentException("a request id has 16 bytes, not " + id.length);
+      throw new IllegalArgumentException("a request ID must be 16 bytes, got " + id.length);
     }
     return new RequestId(ByteString.copyFrom(id));
   }
 
   /**
-   * The name of one item of a batch that has this one, made as the server makes it: the position of
-   * the item, exclusive-or the last four bytes.
+   * Derives a batch item's ID from the batch's ID the same way as the server: by XORing the item's
+   * index into the last four bytes.
    */
   RequestId ofItem(int index) {
     ByteBuffer bytes = ByteBuffer.wrap(id.toByteArray());
@@ -67,9 +65,9 @@ public final class RequestId {
   }
 
   /**
-   * The bytes, to be stored.
+   * Returns the bytes for storage.
    *
-   * @return a new array of 16
+   * @return a new array of 16 bytes
    */
   public byte[] toByteArray() {
     return id.toByteArray();

@@ -16,7 +16,7 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.Optional;
 
-/** Turns what a caller asks for into messages. The one place that knows how the enums are named. */
+/** Builds request messages. This is the only class that maps API enums to protocol names. */
 final class Requests {
 
   private Requests() {}
@@ -63,7 +63,7 @@ final class Requests {
     } else if (expiry instanceof At at) {
       request.setExpireTime(timestamp(at.time()));
     } else if (expiry instanceof Keep) {
-      throw new IllegalArgumentException("a touch that keeps the expiry does nothing");
+      throw new IllegalArgumentException("Expiry.Keep is not valid for a touch");
     } else {
       request.setNever(true);
     }
@@ -80,8 +80,8 @@ final class Requests {
   }
 
   /**
-   * The same put for an attempt after one that may have been applied: a node that has forgotten
-   * that must not take it for a new one.
+   * Marks a put as the retry of an attempt that may have been applied, so that a node that has
+   * forgotten the attempt doesn't treat it as a new write.
    */
   static PutRequest repeated(PutRequest request) {
     PutRequest.Builder repeated = request.toBuilder();
@@ -113,7 +113,7 @@ final class Requests {
         : Mutation.newBuilder().setDelete(repeated(mutation.getDelete())).build();
   }
 
-  /** Marks an operation of a pipeline, which may be a read. */
+  /** Marks a pipelined write as a retry. Reads are left unchanged. */
   static void repeat(Operation.Builder operation) {
     switch (operation.getOpCase()) {
       case PUT -> operation.getPutBuilder().getOptionsBuilder().setRetry(true);
@@ -167,7 +167,7 @@ final class Requests {
     options.durability().ifPresent(mode -> message.setDurability(durability(mode)));
     options.requestId().ifPresent(id -> message.setRequestId(id.toByteString()));
     if (options.requestId().isPresent() && !options.isDrawn()) {
-      // Nobody but the caller knows whether it was sent before.
+      // The caller chose the ID, so the write may have been sent before.
       message.setRetry(true);
     }
     return message.build();

@@ -4,18 +4,17 @@ import java.util.List;
 import java.util.Optional;
 
 /**
- * Makes one state of versions that raced. Whoever resolves the same versions must come to the same
- * result: independent of their order, of how they were grouped before, and of how often
- * (commutative, associative and idempotent), for several clients may resolve at once.
+ * Merges concurrent versions into one state. Several clients may resolve the same siblings at once,
+ * so the merge must be deterministic, commutative, associative and idempotent.
  */
 @FunctionalInterface
 public interface Resolver {
 
   /**
-   * Resolves.
+   * Merges the siblings.
    *
-   * @param versions at least two, sorted by dot, deletions among them
-   * @return the value that stands for all of them; empty: the key is to be deleted
+   * @param versions at least two versions, sorted by dot, which may include deletions
+   * @return the merged value, or empty to delete the key
    */
   Optional<Value> resolve(List<Version> versions);
 }

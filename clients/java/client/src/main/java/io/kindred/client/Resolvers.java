@@ -9,14 +9,14 @@ import java.util.function.BinaryOperator;
 import java.util.function.Function;
 import java.util.stream.Stream;
 
-/** Resolvers for the usual cases. */
+/** Common resolvers. */
 public final class Resolvers {
 
   private Resolvers() {}
 
   /**
-   * Keeps the version that was written last, by the hybrid clocks of the replicas and then by dot.
-   * The others are lost. A deletion that was written last deletes.
+   * Keeps the latest version by hybrid clock timestamp, breaking ties by dot, and discards the
+   * rest. If the latest version is a deletion, the key is deleted.
    *
    * @return the resolver
    */
@@ -28,12 +28,12 @@ public final class Resolvers {
   }
 
   /**
-   * Merges values two by two, for example the greater of two numbers. A value wins over a deletion.
+   * Merges values pairwise, for example by taking the larger number. A value wins over a deletion.
    *
-   * @param <T> what the values hold
-   * @param decode reads a value
-   * @param merge of two; commutative, associative and idempotent
-   * @param encode writes a value, the same for what is equal
+   * @param <T> the decoded type
+   * @param decode decodes a value
+   * @param merge merges two values; must be commutative, associative and idempotent
+   * @param encode encodes a value; must produce the same output for equal inputs
    * @return the resolver
    */
   public static <T> Resolver merging(
@@ -44,12 +44,12 @@ public final class Resolvers {
   }
 
   /**
-   * Unites sets. An item that one writer removed while another wrote comes back: a set that must
-   * forget items has to remember what it removed. Deletions count as the empty set.
+   * Takes the union of sets, treating deletions as empty sets. An item that was removed during a
+   * concurrent write reappears, so a set that supports removal must also record its removals.
    *
-   * @param <T> an item
-   * @param decode reads the items of a value
-   * @param encode writes the items, which come sorted and without repetition
+   * @param <T> the item type
+   * @param decode decodes the items of a value
+   * @param encode encodes the items, which are sorted and distinct
    * @return the resolver
    */
   public static <T extends Comparable<? super T>> Resolver union(

@@ -3,7 +3,7 @@ package io.kindred.client;
 import com.google.protobuf.ByteString;
 import java.util.Base64;
 
-/** Resume tokens are text for callers, as the command line prints them. */
+/** Converts resume tokens to and from the text format that the CLI prints. */
 final class ResumeToken {
 
   private ResumeToken() {}

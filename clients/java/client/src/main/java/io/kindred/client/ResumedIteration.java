@@ -7,31 +7,30 @@ import java.util.NoSuchElementException;
 import java.util.Optional;
 
 /**
- * What scans and watches have in common: the items of a stream, and the token that another goes on
- * from.
+ * The base class of scans and watches, which iterate over a resumable stream.
  *
- * @param <R> one message of the stream
- * @param <T> one item
+ * @param <R> the stream's message type
+ * @param <T> the item type
  */
 abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
 
   private volatile Optional<ResumedStream<R>> stream = Optional.empty();
 
-  /** Makes a stream that goes on behind the last message that was {@link #used}. */
+  /** Opens a stream that resumes after the last message that was {@link #used}. */
   abstract ResumedStream<R> open();
 
   abstract List<T> itemsOf(R message);
 
-  /** The loop is done with all items of the message. */
+  /** Called after the loop has consumed every item of the message. */
   abstract void used(R message);
 
-  /** Whether nothing more is to come. */
+  /** Returns true if there are no more messages. */
   abstract boolean isOver();
 
   /**
-   * Begins where the loop before has ended, which is closed.
+   * Closes the previous iteration, if any, and resumes where it stopped.
    *
-   * @return the items, for one thread at a time; {@code hasNext} waits
+   * @return an iterator that is not thread-safe and whose {@code hasNext} blocks
    */
   @Override
   public final Iterator<T> iterator() {
@@ -41,7 +40,7 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
     return new Items(opened);
   }
 
-  /** Ends the call, if one is under way, and a loop that waits in another thread. */
+  /** Cancels any in-flight call and ends a loop that is blocked in another thread. */
   @Override
   public final void close() {
     stream.ifPresent(ResumedStream::close);
@@ -59,9 +58,9 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
     @Override
     public boolean hasNext() {
       while (!items.hasNext()) {
-        // Only now: whoever leaves the loop at an item gets it again.
+        // Advance only here, so that a loop that exits at an item receives it again.
         message.ifPresent(ResumedIteration.this::used);
-        // Before what may fail: a later call must not find it again.
+        // Clear the message before anything can throw, so that it isn't consumed twice.
         message = Optional.empty();
         if (!isOver()) {
           message = messages.next();

@@ -12,11 +12,11 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
 
 /**
- * The messages of one call after another, each of which goes on where the one before broke off.
- * Tries the next node, and gives up once that has not worked for the timeout of the client. Blocks
- * the thread that asks; others may only close it.
+ * A message stream that spans multiple calls, each resuming where the previous one was interrupted.
+ * It fails over to the next node and gives up after the client's timeout. Reads block the calling
+ * thread, and other threads may only close the stream.
  *
- * @param <R> one message
+ * @param <R> the message type
  */
 final class ResumedStream<R> {
 
@@ -26,28 +26,28 @@ final class ResumedStream<R> {
   private volatile Context.CancellableContext call = caller.withCancellation();
   private volatile boolean closed;
 
-  /** Null: the next call is to be made. */
+  /** The current call's messages, or null if a new call is needed. */
   private Iterator<R> messages;
 
   private Endpoint endpoint;
 
-  /** Whether the current call has delivered a message. */
+  /** True if the current call has delivered a message. */
   private boolean delivered;
 
-  /** Since the last message. Null: nothing has failed. */
+  /** The failed attempts since the last message, or null if there are none. */
   private Attempts attempts;
 
   /**
-   * Makes no call yet.
+   * Creates the stream without starting a call.
    *
-   * @param open begins a call that goes on behind the last message
+   * @param open starts a call that resumes after the last message
    */
   ResumedStream(Engine engine, Function<ManagedChannel, Iterator<R>> open) {
     this.engine = engine;
     this.open = open;
   }
 
-  /** Waits for the next message. Empty: the stream was closed. */
+  /** Waits for the next message. Returns empty if the stream was closed. */
   Optional<R> next() {
     while (!closed) {
       try {
@@ -93,7 +93,7 @@ final class ResumedStream<R> {
     }
   }
 
-  /** Waits until the next call may be made. Throws if there is to be none. */
+  /** Waits for the retry backoff, or throws if the call can't be retried. */
   private void failed(Status status, Metadata trailers) {
     messages = null;
     call.cancel(null);

@@ -8,11 +8,11 @@ import java.util.Set;
 import java.util.function.DoubleSupplier;
 
 /**
- * Which failures are worth another attempt, and how long to wait before it: exponential back-off
- * with full jitter, and never sooner than the server asks for.
+ * Decides which failures to retry and how long to wait. It uses exponential backoff with full
+ * jitter, and waits at least as long as the server requests.
  *
- * @param attemptsMax how many attempts an operation gets, the first one included
- * @param random from 0 to 1
+ * @param attemptsMax the maximum number of attempts, including the first
+ * @param random supplies random numbers from 0 to 1
  */
 record RetryPolicy(int attemptsMax, DoubleSupplier random) {
 
@@ -33,13 +33,13 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
           ErrorReason.CONTENTION);
 
   /**
-   * Decides.
+   * Decides whether and when to retry.
    *
-   * @param failure how the last attempt failed
-   * @param repeatable whether the request may be sent again: a read, or a write with a request id
-   * @param attemptsMade how many there were
+   * @param failure the last attempt's failure
+   * @param repeatable true for a read, or for a write with a request ID
+   * @param attemptsMade the number of attempts so far
    * @param remaining how much time the operation has left
-   * @return how long to wait before the next attempt; empty: there is none
+   * @return the delay before the next attempt, or empty to give up
    */
   Optional<Duration> nextAttempt(
       AttemptFailure failure, boolean repeatable, int attemptsMade, Duration remaining) {
@@ -66,7 +66,8 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
     }
     Status.Code code = failure.code();
     return switch (code) {
-      // The client made it itself, or a proxy did. That the caller did not cancel is known here.
+      // The client or a proxy produced this status. Cancellation by the caller is already ruled
+      // out.
       case UNAVAILABLE, CANCELLED -> true;
       case INTERNAL, UNKNOWN -> failure.broken();
       default -> false;
@@ -78,15 +79,15 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
   }
 
   /**
-   * How long to wait after lost races. Writers race when one begins while another reads and writes,
-   * so the range that the time is drawn from begins with how long that takes.
+   * Returns the backoff after lost races. Writers race when one starts during another's read and
+   * write, so the backoff range starts at the duration of that cycle.
    *
-   * @param races how many were lost
+   * @param races the number of lost races
    * @param round how long the last read and write took
-   * @return a random time of at most a second
+   * @return a random delay of at most one second
    */
   Duration raceBackoff(int races, Duration round) {
-    // A larger shift would overflow one day, and the maximum is reached long before.
+    // Cap the shift to avoid overflow. The backoff reaches its maximum well before the cap.
     Duration most = round.multipliedBy(1L << Math.min(races - 1, 10));
     most = most.compareTo(BACKOFF_MAX) < 0 ? most : BACKOFF_MAX;
     return Duration.ofNanos((long) (random.getAsDouble() * most.toNanos()));

@@ -9,14 +9,14 @@ import java.util.concurrent.CompletionException;
 import java.util.function.Function;
 
 /**
- * Adds to a counter by running totals: each call says all that was added so far, so that nothing
- * counts twice. There is one call at a time.
+ * Adds to a counter exactly once by sending this writer's running total in each request. Only one
+ * request is in flight at a time.
  */
 final class RunningTotals {
 
   private final AsyncDataTypes field;
 
-  /** What the counter in the store knows of this one; null before it does. */
+  /** This writer's state in the stored counter, or null before the writer is registered. */
   private volatile Row row;
 
   RunningTotals(AsyncDataTypes field) {
@@ -30,8 +30,8 @@ final class RunningTotals {
   private CompletableFuture<Long> add(long amount, boolean mayBeginAnew) {
     Row known = row;
     boolean fits = known != null && fits(known.total, amount);
-    // A total has 64 bits, so that another row goes on. It could not leave out what may have been
-    // counted in this one: this one does that first.
+    // A total that would overflow 64 bits continues in a new row. A new row can't undo an uncertain
+    // addition in the old row, so the old row is corrected first.
     if (known == null || !fits && !known.unsettled) {
       return field
           .update(change(RunningTotal.newBuilder()))
@@ -58,7 +58,7 @@ final class RunningTotals {
         .thenCompose(Function.identity());
   }
 
-  /** Has the next call take back what was counted for a caller who no longer waited. */
+  /** Makes the next request undo an amount that was counted after its caller stopped waiting. */
   void leaveOut(long amount) {
     Row known = row;
     if (fits(known.total, -amount)) {
@@ -78,11 +78,11 @@ final class RunningTotals {
       return CompletableFuture.failedFuture(error);
     }
     row = null;
-    // A new row could not leave out what may have been counted, so the caller has to hear of it.
+    // A new row can't undo an uncertain addition, so the caller must see that error.
     return mayBeginAnew && !unsettled ? add(amount, false) : CompletableFuture.failedFuture(error);
   }
 
-  /** What failed, without what futures that depend on others put around it. */
+  /** Unwraps the CompletionException that dependent futures add. */
   static Throwable cause(Throwable error) {
     return error instanceof CompletionException && error.getCause() != null
         ? error.getCause()
@@ -93,18 +93,18 @@ final class RunningTotals {
     return Change.newBuilder().setRunningTotal(total);
   }
 
-  /** Whether the sum of both is a long. */
+  /** Returns true if the sum does not overflow a long. */
   private static boolean fits(long total, long amount) {
     long sum = total + amount;
     return ((total ^ sum) & (amount ^ sum)) >= 0;
   }
 
   /**
-   * What the counter in the store knows of a client.
+   * One writer's state in the stored counter.
    *
-   * @param total all that was counted for certain
-   * @param unsettled whether more may have been counted, by a call that failed; the next one that
-   *     succeeds leaves its part out
+   * @param total the sum of all confirmed additions
+   * @param unsettled whether a failed request may have added more, which the next successful
+   *     request undoes
    */
   private record Row(ByteString writerId, long sequence, long total, boolean unsettled) {}
 }

@@ -10,8 +10,9 @@ import java.util.List;
 import java.util.function.Function;
 
 /**
- * Finds keys, each once: those of a group in the order of their bytes, others in no useful order.
- * It is no snapshot: what is written meanwhile may be found or not.
+ * Iterates over a range of keys, returning each key once. Keys in a group come in byte order, and
+ * other keys in no particular order. A scan is not a snapshot, so it may or may not see concurrent
+ * writes.
  *
  * <pre>{@code
  * try (Scan<Key> orders = client.scan(KeyRange.prefix("default", "order/"))) {
@@ -21,12 +22,12 @@ import java.util.function.Function;
  * }
  * }</pre>
  *
- * <p>Nothing is read while the loop does not ask for more. When a node dies, the scan goes on
- * through another one, and fails with a {@link KindredException} once that has not worked for the
- * timeout of the client. A loop that comes to the end needs no {@code close}; another loop goes on
- * from {@link #resumeToken()}.
+ * <p>The scan reads only as fast as the loop consumes keys. If a node fails, the scan resumes on
+ * another node. It throws a {@link KindredException} if it can't resume within the client's
+ * timeout. A loop that runs to the end doesn't need {@code close}, and a new loop continues from
+ * {@link #resumeToken()}.
  *
- * @param <T> {@link Key}, or {@link KeyState}
+ * @param <T> {@link Key} or {@link KeyState}
  */
 public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
 
@@ -44,7 +45,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   }
 
   static Scan<Key> of(Engine engine, KeyRange range, ReadOptions defaults) {
-    // All keys are read at one level, so that defaults for single keys do not count.
+    // Copy only the consistency settings. The other defaults apply to single keys.
     ReadOptions.Builder read = ReadOptions.builder();
     defaults.consistency().ifPresent(read::consistency);
     defaults.replicas().ifPresent(read::replicas);
@@ -58,43 +59,43 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   }
 
   /**
-   * The same scan, which ends after so many keys.
+   * Returns a copy of this scan that stops after the given number of keys.
    *
-   * @param keys at least 1
-   * @return another scan
+   * @param keys the limit, at least 1
+   * @return a new scan
    */
   public Scan<T> withLimit(long keys) {
     if (keys < 1) {
-      throw new IllegalArgumentException("a limit is at least 1, not " + keys);
+      throw new IllegalArgumentException("limit must be at least 1, got " + keys);
     }
     return new Scan<>(engine, request.toBuilder().setLimit(keys).build(), item);
   }
 
   /**
-   * The same scan, which begins with the last key. It is for groups: other keys come in no useful
-   * order, and the server refuses it.
+   * Returns a copy of this scan that runs in reverse order. Only key groups are ordered, so the
+   * server rejects a reverse scan of ungrouped keys.
    *
-   * @return another scan
+   * @return a new scan
    */
   public Scan<T> reversed() {
     return new Scan<>(engine, request.toBuilder().setReverse(true).build(), item);
   }
 
   /**
-   * The same scan, which reads in another way.
+   * Returns a copy of this scan with different read options.
    *
-   * @param options without a context and a fallback
-   * @return another scan
+   * @param options the options, which must not have a minimum context or fallback levels
+   * @return a new scan
    */
   public Scan<T> withRead(ReadOptions options) {
     return new Scan<>(engine, request.toBuilder().setOptions(Requests.read(options)).build(), item);
   }
 
   /**
-   * The same scan, which goes on where another one of the same keys ended.
+   * Returns a copy of this scan that resumes an earlier scan of the same range.
    *
-   * @param resumeToken the token of that one
-   * @return another scan
+   * @param resumeToken the earlier scan's resume token
+   * @return a new scan
    */
   public Scan<T> from(String resumeToken) {
     ScanRequest later = request.toBuilder().setResumeToken(ResumeToken.bytes(resumeToken)).build();
@@ -102,9 +103,9 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   }
 
   /**
-   * The same scan, which also tells what each key holds.
+   * Returns a copy of this scan that also returns each key's state.
    *
-   * @return another scan
+   * @return a new scan
    */
   public Scan<KeyState> withValues() {
     return new Scan<>(
@@ -114,10 +115,10 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   }
 
   /**
-   * Counts the keys, all of them.
+   * Counts all matching keys, ignoring any limit.
    *
-   * @return how many there are
-   * @throws KindredException if it fails
+   * @return the number of keys
+   * @throws KindredException if the operation fails
    */
   public long count() {
     ScanRequest counting =
@@ -129,29 +130,29 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   }
 
   /**
-   * Goes on behind the keys that the loop is done with, in another scan and through any node. Some
-   * of them may come again, because the server sends one token for many keys; after the last key of
-   * a scan with a limit, none does.
+   * Returns a token that resumes the scan, through any node, after the keys that the loop has
+   * consumed. Some keys may be returned again, because the server sends one token per batch of
+   * keys. No keys are repeated after a scan has reached its limit.
    *
-   * @return a text for {@link #from}
+   * @return a token for {@link #from}
    */
   public String resumeToken() {
     return ResumeToken.text(request.getResumeToken());
   }
 
   /**
-   * Whether all keys were found.
+   * Returns whether the scan has returned every key.
    *
-   * @return false before the end, and at a limit
+   * @return false if the scan is still running or stopped at its limit
    */
   public boolean isDone() {
     return done;
   }
 
   /**
-   * How far the scan is.
+   * Returns the scan's progress.
    *
-   * @return what is behind {@link #resumeToken()}
+   * @return the progress up to {@link #resumeToken()}
    */
   public ScanProgress progress() {
     return progress;

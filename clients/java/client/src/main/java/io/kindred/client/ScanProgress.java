@@ -1,10 +1,10 @@
 package io.kindred.client;
 
 /**
- * How far a scan is, with the parts of it before the token that it went on from.
+ * The progress of a scan, including the work done before it was resumed.
  *
- * @param fraction how much of the bucket is done, from 0 to 1
+ * @param fraction the fraction of the bucket that has been scanned, from 0 to 1
  * @param keys how many keys were found
- * @param bytes the bytes of these keys, and of their values if the scan yields them
+ * @param bytes the total size of those keys, plus their values if the scan returns them
  */
 public record ScanProgress(double fraction, long keys, long bytes) {}

@@ -4,8 +4,8 @@ import io.grpc.ClientStreamTracer;
 import io.grpc.Metadata;
 
 /**
- * Notes whether a call has reached the socket. A write that never did is certainly not applied;
- * gRPC tells of it in no other way.
+ * Records whether a call reached the socket, which gRPC doesn't otherwise expose. A write that
+ * never reached it was definitely not applied.
  */
 final class SentTracer extends ClientStreamTracer {
 

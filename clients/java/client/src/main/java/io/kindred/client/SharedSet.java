@@ -4,8 +4,8 @@ import java.util.Collection;
 import java.util.Set;
 
 /**
- * A set of texts, 1 to 1,024 bytes of UTF-8 each. Adding a member wins over a removal that had not
- * seen it.
+ * A CRDT set of strings, each 1 to 1,024 bytes of UTF-8. Adding a member wins over a concurrent
+ * removal.
  */
 public final class SharedSet {
 
@@ -18,9 +18,9 @@ public final class SharedSet {
   /**
    * Adds a member.
    *
-   * @param member the text
-   * @return the members then
-   * @throws KindredException if it fails
+   * @param member the member
+   * @return the members after the change
+   * @throws KindredException if the operation fails
    */
   public Set<String> add(String member) {
     return Blocking.call(() -> async.add(member));
@@ -29,9 +29,9 @@ public final class SharedSet {
   /**
    * Adds members in one call.
    *
-   * @param members the texts
-   * @return the members then
-   * @throws KindredException if it fails
+   * @param members the members
+   * @return the members after the change
+   * @throws KindredException if the operation fails
    */
   public Set<String> addAll(Collection<String> members) {
     return Blocking.call(() -> async.addAll(members));
@@ -40,9 +40,9 @@ public final class SharedSet {
   /**
    * Removes a member.
    *
-   * @param member the text
-   * @return the members then
-   * @throws KindredException if it fails
+   * @param member the member
+   * @return the members after the change
+   * @throws KindredException if the operation fails
    */
   public Set<String> remove(String member) {
     return Blocking.call(() -> async.remove(member));
@@ -51,20 +51,20 @@ public final class SharedSet {
   /**
    * Removes members in one call.
    *
-   * @param members the texts
-   * @return the members then
-   * @throws KindredException if it fails
+   * @param members the members
+   * @return the members after the change
+   * @throws KindredException if the operation fails
    */
   public Set<String> removeAll(Collection<String> members) {
     return Blocking.call(() -> async.removeAll(members));
   }
 
   /**
-   * Reads whether there is such a member.
+   * Checks whether the set contains a member.
    *
-   * @param member the text
-   * @return true if the set has it
-   * @throws KindredException if it fails
+   * @param member the member
+   * @return true if the set contains the member
+   * @throws KindredException if the operation fails
    */
   public boolean contains(String member) {
     return Blocking.call(() -> async.contains(member));
@@ -73,8 +73,8 @@ public final class SharedSet {
   /**
    * Reads the set.
    *
-   * @return the members, sorted by their bytes; none where nobody has added any
-   * @throws KindredException if it fails
+   * @return the members in byte order; empty if the set does not exist
+   * @throws KindredException if the operation fails
    */
   public Set<String> members() {
     return Blocking.call(() -> async.members());

@@ -3,31 +3,31 @@ package io.kindred.client;
 import java.util.Optional;
 
 /**
- * What a touch applies to, and how it is written.
+ * Options for a touch.
  *
- * @param context touch only what it covers; empty: what is stored
- * @param write how to write; empty: the default of the client
+ * @param context limits the touch to the versions that it covers, or empty for the stored value
+ * @param write the write options, or empty for the client's defaults
  */
 public record TouchOptions(Optional<CausalContext> context, Optional<WriteOptions> write) {
 
-  /** What is stored, as the client says. */
+  /** Touches the stored value with the client's default write options. */
   public static final TouchOptions DEFAULT = new TouchOptions(Optional.empty(), Optional.empty());
 
   /**
-   * Limits the touch to what was seen.
+   * Limits the touch to the versions that a context covers.
    *
    * @param seen a context of the same key
-   * @return these options, but for that
+   * @return a copy of these options with the new setting
    */
   public TouchOptions withContext(CausalContext seen) {
     return new TouchOptions(Optional.of(seen), write);
   }
 
   /**
-   * Says how to write.
+   * Sets the write options.
    *
-   * @param options in place of the default of the client
-   * @return these options, but for that
+   * @param options the options to use instead of the client's defaults
+   * @return a copy of these options with the new setting
    */
   public TouchOptions withWrite(WriteOptions options) {
     return new TouchOptions(context, Optional.of(options));

@@ -4,16 +4,15 @@ import java.util.Objects;
 import java.util.Optional;
 
 /**
- * A touch is done.
+ * The result of a touch.
  *
- * @param applied false if the key was absent, deleted or expired: nothing was written
- * @param context covers what is stored now
- * @param report how far the write had come; empty if not applied
+ * @param applied false if nothing was written because the key was absent, deleted or expired
+ * @param context a context that covers the key's current state
+ * @param report the write's replication status, or empty if the touch was not applied
  */
 public record TouchResult(boolean applied, CausalContext context, Optional<WriteReport> report) {
 
   public TouchResult {
-    // Checks that nothing is null.
     Objects.requireNonNull(context, "context");
     Objects.requireNonNull(report, "report");
   }

@@ -14,12 +14,12 @@ import java.util.function.Function;
 import java.util.function.UnaryOperator;
 
 /**
- * One operation with one answer, over all its attempts. Each attempt goes to the next endpoint,
- * with the time that is left.
+ * Runs a unary RPC across all of its attempts. Each attempt goes to the next endpoint with the
+ * remaining timeout.
  *
- * @param <Q> the request
- * @param <R> the response
- * @param <T> what the caller gets
+ * @param <Q> the request type
+ * @param <R> the response type
+ * @param <T> the result type
  */
 final class UnaryOperation<Q, R, T> {
 
@@ -36,9 +36,9 @@ final class UnaryOperation<Q, R, T> {
   private volatile ClientCall<Q, R> call;
 
   /**
-   * An operation that has not begun.
+   * Creates the operation without starting it.
    *
-   * @param repeated makes the request of an attempt after one that may have been applied
+   * @param repeated builds the request for a retry after an attempt that may have been applied
    */
   UnaryOperation(
       Engine engine,
@@ -71,7 +71,7 @@ final class UnaryOperation<Q, R, T> {
   private void cancelCall() {
     ClientCall<Q, R> running = call;
     if (running != null) {
-      running.cancel("cancelled by the caller", null);
+      running.cancel("canceled by the caller", null);
     }
   }
 
@@ -97,7 +97,7 @@ final class UnaryOperation<Q, R, T> {
     next.start(new Answer(tracer), new Metadata());
     call = next;
     if (result.isDone()) {
-      // Cancelled between two attempts, or before the call was known.
+      // The caller canceled between attempts, or before the call field was set.
       cancelCall();
       return;
     }
@@ -132,7 +132,7 @@ final class UnaryOperation<Q, R, T> {
     attempt();
   }
 
-  /** The answer to one attempt. */
+  /** Listens for the response to one attempt. */
   private final class Answer extends ClientCall.Listener<R> {
     private final SentTracer tracer;
     private R message;
@@ -151,7 +151,7 @@ final class UnaryOperation<Q, R, T> {
       if (!status.isOk()) {
         failed(status, trailers, tracer.sent());
       } else if (message == null) {
-        failed(Status.INTERNAL.withDescription("an answer without a message"), trailers, true);
+        failed(Status.INTERNAL.withDescription("the response has no message"), trailers, true);
       } else {
         succeeded(message);
       }

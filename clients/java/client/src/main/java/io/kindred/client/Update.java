@@ -3,26 +3,26 @@ package io.kindred.client;
 import java.util.Optional;
 import java.util.function.Function;
 
-/** What an update makes of a key: a new value, nothing at all, or no change. */
+/** The action that an update takes: put a value, delete the key, or leave it unchanged. */
 public sealed interface Update {
 
   /**
-   * Store a value.
+   * Stores a value.
    *
-   * @param value what to store
+   * @param value the value to store
    */
   record Put(Value value) implements Update {}
 
-  /** Delete the key. */
+  /** Deletes the key. */
   record Delete() implements Update {}
 
-  /** Leave the key as it is. */
+  /** Leaves the key unchanged. */
   record Keep() implements Update {}
 
   /**
-   * Store a value.
+   * Stores a value.
    *
-   * @param value what to store
+   * @param value the value to store
    * @return the update
    */
   static Update put(Value value) {
@@ -30,7 +30,7 @@ public sealed interface Update {
   }
 
   /**
-   * Delete the key.
+   * Deletes the key.
    *
    * @return the update
    */
@@ -39,7 +39,7 @@ public sealed interface Update {
   }
 
   /**
-   * Leave the key as it is: nothing is written.
+   * Leaves the key unchanged and writes nothing.
    *
    * @return the update
    */
@@ -47,16 +47,16 @@ public sealed interface Update {
     return new Keep();
   }
 
-  /** Makes an update of what the key holds. */
+  /** Computes an update from the key's current value. */
   @FunctionalInterface
   interface Step extends Function<Optional<Value>, Update> {
 
     /**
-     * Makes a new value. Called again with what the key holds then, if the write before was
-     * certainly not applied; perhaps on another thread.
+     * Computes the update. If the previous write was definitely not applied, this method is called
+     * again with the latest value, possibly on another thread.
      *
-     * @param current the value, resolved where versions had raced; empty: the key is absent
-     * @return what to do
+     * @param current the current value with any siblings resolved, or empty if the key is absent
+     * @return the action to take
      */
     @Override
     Update apply(Optional<Value> current);

@@ -14,17 +14,16 @@ import java.util.concurrent.CompletionException;
 import java.util.function.Consumer;
 
 /**
- * Read, resolve, write with the context; and again while others write in between, until time is
- * over.
+ * Runs a read-resolve-write cycle, and retries it after concurrent writes until the timeout.
  *
- * <p>The caller's function runs again only if its write was certainly not applied. If the write was
- * applied and raced, what raced is resolved without it. The update is done as soon as another
- * writer has seen its version, because that writer merges next. So some update always finishes, and
- * the last one leaves one version.
+ * <p>The caller's function runs again only if its write was definitely not applied. If the write
+ * was applied but created siblings, they are resolved without calling the function. The update
+ * finishes as soon as another writer has seen its version, because that writer merges next. As a
+ * result, some update always finishes, and the last one leaves a single version.
  */
 final class UpdateOperation {
 
-  /** Refusals that mean: somebody else wrote first. */
+  /** Errors that mean that another client wrote first. */
   private static final Set<ErrorReason> LOST_RACE =
       Set.of(
           ErrorReason.TOO_MANY_SIBLINGS,
@@ -42,7 +41,7 @@ final class UpdateOperation {
   private final Context context = Context.current();
   private final CompletableFuture<UpdateResult> result = new CompletableFuture<>();
 
-  /** The read or write that is under way: cancelled together with the update. */
+  /** The in-flight read or write, which is canceled along with the update. */
   private volatile CompletableFuture<?> current = CompletableFuture.completedFuture(null);
 
   private final long deadlineNanos;
@@ -52,10 +51,10 @@ final class UpdateOperation {
   private long roundBeganNanos;
 
   /**
-   * Prepares.
+   * Creates the operation without starting it.
    *
-   * @param engine knows how long the update may take, and waits
-   * @param seen what the first read must include, in a session
+   * @param engine provides the timeout and schedules retries
+   * @param seen the session's minimum context for the first read
    */
   UpdateOperation(
       KindredAsyncClient client,
@@ -129,7 +128,7 @@ final class UpdateOperation {
         error -> refused(error, state));
   }
 
-  /** The write of the caller's function failed. */
+  /** Handles a failure to write the result of the caller's function. */
   private void refused(KindredException error, GetResult state) {
     boolean lost =
         error.outcome() == WriteOutcome.NOT_APPLIED && LOST_RACE.contains(error.reason());
@@ -138,10 +137,10 @@ final class UpdateOperation {
     } else if (begun >= options.attemptsMax() || !pause(this::read)) {
       fail(
           conflict(
-              "others wrote first, " + begun + " times",
+              "lost the race to other writers " + begun + " times",
               false,
               state.versions(),
-              // Not that of the refusal, which covers what this update has not read.
+              // Don't use the error's context, which covers versions that this update has not read.
               state.context(),
               error));
     }
@@ -149,7 +148,7 @@ final class UpdateOperation {
 
   private void written(Optional<Value> value, WriteResult written) {
     UpdateResult done = new UpdateResult(value, written.context(), written.versionsHeld());
-    // The pause lets one of the updates that raced each other resolve for all of them.
+    // The backoff lets one of the racing updates resolve the siblings for all of them.
     if (!written.raced()
         || resolver.isEmpty()
         || !pause(() -> settle(written.context(), written.dot(), done))) {
@@ -158,11 +157,11 @@ final class UpdateOperation {
   }
 
   /**
-   * The write is applied, and raced: makes one version of what there is now.
+   * Merges the siblings after a write that was applied concurrently with another.
    *
-   * @param seenLast what to read at least
-   * @param written the name of the last write of this update
-   * @param done what the update has come to, should time run out
+   * @param seenLast the minimum context for the read
+   * @param written the dot of this update's last write
+   * @param done the result to return if time runs out
    */
   private void settle(CausalContext seenLast, Dot written, UpdateResult done) {
     roundBeganNanos = System.nanoTime();
@@ -195,7 +194,7 @@ final class UpdateOperation {
     if (resolved >= options.attemptsMax()) {
       fail(
           conflict(
-              "the write is applied, but others wrote while it was resolved, "
+              "the write was applied, but resolving its siblings lost the race "
                   + resolved
                   + " times",
               true,
@@ -207,7 +206,7 @@ final class UpdateOperation {
     resolved++;
     WriteOptions write = options.write().orElse(client.defaultWrite()).anonymous();
     run(
-        // What was written says when it expires: to resolve it must not make it live longer.
+        // Keep the stored expiration, because resolving siblings must not extend their life.
         () -> store(value, conflict.context(), Optional.of(Expiry.keep()), write),
         next -> written(value, next),
         error -> {
@@ -220,10 +219,10 @@ final class UpdateOperation {
   }
 
   /**
-   * Waits a random time, longer after each race, so that writers that raced do not meet again. Then
-   * runs the task.
+   * Runs the task after a random backoff that grows with each race, so that the same writers don't
+   * collide again.
    *
-   * @return false if there is no time left, and the task does not run
+   * @return false if there is no time left, in which case the task does not run
    */
   private boolean pause(Runnable task) {
     races++;
@@ -232,11 +231,11 @@ final class UpdateOperation {
     return now + wait.toNanos() - deadlineNanos < 0 && engine.later(wait, context, task);
   }
 
-  /** A read or write failed after the write of the update, which is applied. */
+  /** Handles a read or write that failed after the update's own write was applied. */
   private void unsettled(
       KindredException error, List<Version> versions, CausalContext seenLast, UpdateResult done) {
     if (error.code() == Status.Code.DEADLINE_EXCEEDED) {
-      // That is no failure of the update: the next one resolves what is left.
+      // The update itself succeeded, and the next update resolves the remaining siblings.
       result.complete(done);
     } else {
       fail(notResolved(error, versions, seenLast));
@@ -246,7 +245,7 @@ final class UpdateOperation {
   private ConflictException notResolved(
       Throwable error, List<Version> versions, CausalContext seenLast) {
     return conflict(
-        "the write is applied, but not resolved: " + error.getMessage(),
+        "the write was applied, but its siblings were not resolved: " + error.getMessage(),
         true,
         versions,
         seenLast,
@@ -287,7 +286,7 @@ final class UpdateOperation {
         cause);
   }
 
-  /** Runs one read or write in the context of the caller, and goes on with what comes of it. */
+  /** Runs one read or write in the caller's context and passes its result to a callback. */
   private <T> void run(
       Callable<CompletableFuture<T>> operation,
       Consumer<T> then,
@@ -312,7 +311,7 @@ final class UpdateOperation {
                 fail(cause(error));
               }
             } catch (RuntimeException | Error thrown) {
-              // By the resolver or the function of the caller.
+              // Thrown by the resolver or the caller's function.
               fail(thrown);
             }
           });

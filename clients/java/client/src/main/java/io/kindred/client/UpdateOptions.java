@@ -3,15 +3,15 @@ package io.kindred.client;
 import java.util.Optional;
 
 /**
- * How an update reads, resolves and writes.
+ * Options for a read-modify-write update.
  *
- * @param resolver for versions that raced; empty: the one that the client has for the bucket, if
+ * @param resolver the sibling resolver, or empty for the one that is registered for the bucket, if
  *     any
- * @param read how to read; empty: at QUORUM
- * @param write how to write; empty: the default of the client
- * @param expiry when the new value expires; empty: as the bucket says
- * @param attemptsMax how often to begin again after a lost race, and to resolve, before giving up;
- *     the timeout of the client bounds that, too
+ * @param read the read options, or empty for QUORUM
+ * @param write the write options, or empty for the client's defaults
+ * @param expiry the new value's expiration, or empty for the bucket's default
+ * @param attemptsMax the maximum number of attempts to write, and to resolve siblings, before
+ *     giving up; the client's timeout also applies
  */
 public record UpdateOptions(
     Optional<Resolver> resolver,
@@ -22,9 +22,7 @@ public record UpdateOptions(
 
   private static final Optional<ConflictMode> PICK_LATEST = Optional.of(ConflictMode.PICK_LATEST);
 
-  /**
-   * The resolver of the bucket, QUORUM, and as many attempts as the timeout of the client allows.
-   */
+  /** Uses the bucket's resolver, reads at QUORUM, and retries until the client's timeout. */
   public static final UpdateOptions DEFAULT =
       new UpdateOptions(
           Optional.empty(),
@@ -34,67 +32,68 @@ public record UpdateOptions(
           Integer.MAX_VALUE);
 
   public UpdateOptions {
-    // Checks that there is an attempt at all.
     if (attemptsMax < 1) {
-      throw new IllegalArgumentException("attemptsMax is at least 1, not " + attemptsMax);
+      throw new IllegalArgumentException("attemptsMax must be at least 1, got " + attemptsMax);
     }
-    // And that the read shows all that the write supersedes.
+    // The read must return everything that the write replaces.
     read.ifPresent(
         options -> {
           if (options.omitData() || options.onConflict().equals(PICK_LATEST)) {
             throw new IllegalArgumentException(
-                "an update reads all versions with their data: neither PICK_LATEST nor omitData");
+                "an update must read all versions and data: remove PICK_LATEST and omitData");
           }
         });
   }
 
   /**
-   * Says how to resolve versions that raced.
+   * Sets the sibling resolver.
    *
-   * @param use in place of the resolver of the bucket
-   * @return these options, but for that
+   * @param use the resolver to use instead of the bucket's
+   * @return a copy of these options with the new setting
    */
   public UpdateOptions withResolver(Resolver use) {
     return new UpdateOptions(Optional.of(use), read, write, expiry, attemptsMax);
   }
 
   /**
-   * Says how to read.
+   * Sets the read options.
    *
-   * @param options in place of QUORUM; all versions, with their data
-   * @return these options, but for that
+   * @param options the options to use instead of QUORUM; they must return all versions with their
+   *     data
+   * @return a copy of these options with the new setting
    * @throws IllegalArgumentException if the options hide versions or data that the update would
-   *     write over
+   *     overwrite
    */
   public UpdateOptions withRead(ReadOptions options) {
     return new UpdateOptions(resolver, Optional.of(options), write, expiry, attemptsMax);
   }
 
   /**
-   * Says how to write.
+   * Sets the write options.
    *
-   * @param options in place of the default of the client; a request id names the first write only
-   * @return these options, but for that
+   * @param options the options to use instead of the client's defaults; a request ID applies only
+   *     to the first write
+   * @return a copy of these options with the new setting
    */
   public UpdateOptions withWrite(WriteOptions options) {
     return new UpdateOptions(resolver, read, Optional.of(options), expiry, attemptsMax);
   }
 
   /**
-   * Says when the new value expires.
+   * Sets the new value's expiration.
    *
-   * @param time after a span, at a moment, or as what is superseded
-   * @return these options, but for that
+   * @param time a TTL, an absolute time, or the expiration of the replaced value
+   * @return a copy of these options with the new setting
    */
   public UpdateOptions withExpiry(Expiry time) {
     return new UpdateOptions(resolver, read, write, Optional.of(time), attemptsMax);
   }
 
   /**
-   * Bounds the attempts.
+   * Sets the maximum number of attempts.
    *
-   * @param number at least 1
-   * @return these options, but for that
+   * @param number the limit, at least 1
+   * @return a copy of these options with the new setting
    */
   public UpdateOptions withAttemptsMax(int number) {
     return new UpdateOptions(resolver, read, write, expiry, number);

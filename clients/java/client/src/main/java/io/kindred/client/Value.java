@@ -4,23 +4,22 @@ import java.util.Map;
 import java.util.Objects;
 
 /**
- * What is stored under a key.
+ * The data and metadata that are stored under a key.
  *
- * @param data the content; at most 1 MiB, or less where the bucket says so
- * @param contentType what the content is, for example {@code application/json}; may be empty
- * @param metadata small facts, kept and returned but never interpreted; at most 4 KiB
+ * @param data the content: at most 1 MiB, or less if the bucket has a lower limit
+ * @param contentType the media type, such as {@code application/json}; may be empty
+ * @param metadata at most 4 KiB of key-value pairs, which the server stores but never interprets
  */
 public record Value(Bytes data, String contentType, Map<String, String> metadata) {
 
   public Value {
-    // Checks that nothing is null, and copies the metadata.
     Objects.requireNonNull(data, "data");
     Objects.requireNonNull(contentType, "contentType");
     metadata = Map.copyOf(metadata);
   }
 
   /**
-   * A value of bytes only.
+   * Creates a value without a content type or metadata.
    *
    * @param data the content
    */
@@ -29,9 +28,9 @@ public record Value(Bytes data, String contentType, Map<String, String> metadata
   }
 
   /**
-   * A value of text.
+   * Creates a value from a string.
    *
-   * @param text the content, to be stored as UTF-8
+   * @param text the content, which is encoded as UTF-8
    * @return the value, without a content type
    */
   public static Value of(String text) {
@@ -39,7 +38,7 @@ public record Value(Bytes data, String contentType, Map<String, String> metadata
   }
 
   /**
-   * A value of bytes.
+   * Creates a value from bytes.
    *
    * @param data the content, which is copied
    * @return the value, without a content type
@@ -49,7 +48,7 @@ public record Value(Bytes data, String contentType, Map<String, String> metadata
   }
 
   /**
-   * Reads the content as text.
+   * Returns the content as a string.
    *
    * @return the content, decoded as UTF-8
    */
@@ -58,9 +57,9 @@ public record Value(Bytes data, String contentType, Map<String, String> metadata
   }
 
   /**
-   * The same content under another type.
+   * Returns a copy with a different content type.
    *
-   * @param type what the content is
+   * @param type the media type
    * @return a new value
    */
   public Value withContentType(String type) {
@@ -68,9 +67,9 @@ public record Value(Bytes data, String contentType, Map<String, String> metadata
   }
 
   /**
-   * The same content with other metadata.
+   * Returns a copy with different metadata.
    *
-   * @param facts the metadata, in place of the present ones
+   * @param facts the metadata, which replaces the existing entries
    * @return a new value
    */
   public Value withMetadata(Map<String, String> facts) {

@@ -3,26 +3,24 @@ package io.kindred.client;
 import java.util.List;
 
 /**
- * Which writes somebody had seen.
+ * A summary of the writes that a writer had seen.
  *
- * <p>Of two versions, x came before y if and only if the clock of y covers the dot of x. If neither
- * covers the other's, they raced.
+ * <p>Version x happened before version y if and only if y's clock covers x's dot. If neither clock
+ * covers the other version's dot, the versions are concurrent.
  *
- * @param entries at most one for each replica and epoch; an entry (r, e, n) stands for the counters
- *     1 to n
+ * @param entries at most one entry per replica and epoch; an entry (r, e, n) covers counters 1 to n
  */
 public record VectorClock(List<Dot> entries) {
 
   public VectorClock {
-    // Copies the entries.
     entries = List.copyOf(entries);
   }
 
   /**
-   * Tells whether the write was seen.
+   * Returns whether this clock includes a write.
    *
-   * @param dot the name of a write
-   * @return whether this clock covers it
+   * @param dot the write's dot
+   * @return true if this clock covers the dot
    */
   public boolean covers(Dot dot) {
     return entries.stream()

@@ -7,12 +7,12 @@ import java.util.Optional;
 /**
  * One of the concurrent versions ("siblings") of a key.
  *
- * @param value what was put; empty if the key was deleted, or the value has expired
- * @param dot the name of the write that made this version
- * @param clock what its writer had seen, without this write
- * @param writtenAt when the coordinating replica made it, by its hybrid clock, to the microsecond;
- *     for people and for last-write-wins, it never orders versions of which one had seen the other
- * @param expireTime when the version stops being served; empty: never
+ * @param value the stored value, or empty if the key was deleted or the value has expired
+ * @param dot the dot of the write that created this version
+ * @param clock the writes that the writer had seen, excluding this one
+ * @param writtenAt the coordinating replica's hybrid clock time, in microsecond precision; used for
+ *     display and last-write-wins, but never to order causally related versions
+ * @param expireTime when the version expires, or empty if it never does
  */
 public record Version(
     Optional<Value> value,
@@ -22,7 +22,6 @@ public record Version(
     Optional<Instant> expireTime) {
 
   public Version {
-    // Checks that nothing is null.
     Objects.requireNonNull(value, "value");
     Objects.requireNonNull(dot, "dot");
     Objects.requireNonNull(clock, "clock");
@@ -31,9 +30,9 @@ public record Version(
   }
 
   /**
-   * Tells whether this version holds no value.
+   * Returns whether this version has no value.
    *
-   * @return true for a deletion, and for a value that has expired
+   * @return true for a deletion or an expired value
    */
   public boolean isDeletion() {
     return value.isEmpty();

@@ -11,7 +11,7 @@ import java.util.List;
 import java.util.Optional;
 
 /**
- * Follows what changes, until it is closed.
+ * Streams changes to a key or a range of keys until it is closed.
  *
  * <pre>{@code
  * try (Watch orders = client.watch(KeyRange.prefix("default", "order/"))) {
@@ -23,9 +23,8 @@ import java.util.Optional;
  * }
  * }</pre>
  *
- * <p>When a node dies, the watch goes on through another one, and fails with a {@link
- * KindredException} once that has not worked for the timeout of the client. Another loop goes on
- * from {@link #resumeToken()}.
+ * <p>If a node fails, the watch resumes on another node. It throws a {@link KindredException} if it
+ * can't resume within the client's timeout. A new loop continues from {@link #resumeToken()}.
  */
 public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
 
@@ -39,28 +38,29 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
   }
 
   /**
-   * The same watch, which tells first what there is, and again after every gap.
+   * Returns a copy of this watch that sends the current state first, and again after every gap.
    *
-   * @return another watch
+   * @return a new watch
    */
   public Watch includingCurrent() {
     return new Watch(engine, request.toBuilder().setIncludeCurrent(true).build());
   }
 
   /**
-   * The same watch, which leaves out the data of values.
+   * Returns a copy of this watch that omits the values' data.
    *
-   * @return another watch
+   * @return a new watch
    */
   public Watch withoutData() {
     return new Watch(engine, request.toBuilder().setOmitData(true).build());
   }
 
   /**
-   * The same watch, which goes on where another one of the same keys ended, and not from now on.
+   * Returns a copy of this watch that resumes an earlier watch of the same keys instead of starting
+   * at the current time.
    *
-   * @param resumeToken the token of that one
-   * @return another watch
+   * @param resumeToken the earlier watch's resume token
+   * @return a new watch
    */
   public Watch from(String resumeToken) {
     return new Watch(
@@ -68,19 +68,19 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
   }
 
   /**
-   * Goes on behind the events that the loop is done with, in another watch and through any node.
-   * The last ones may come again.
+   * Returns a token that resumes the watch, through any node, after the events that the loop has
+   * consumed. The most recent events may be delivered again.
    *
-   * @return a text for {@link #from}
+   * @return a token for {@link #from}
    */
   public String resumeToken() {
     return ResumeToken.text(request.getResumeToken());
   }
 
   /**
-   * Every write that any replica had taken by this time has come.
+   * Returns a watermark: every write that any replica had accepted by this time has been delivered.
    *
-   * @return mostly 10 to 20 s ago; empty: not known yet
+   * @return the watermark, usually 10 to 20 s in the past, or empty if it is not known yet
    */
   public Optional<Instant> completeUntil() {
     return completeUntil;

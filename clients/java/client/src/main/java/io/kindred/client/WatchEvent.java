@@ -1,27 +1,27 @@
 package io.kindred.client;
 
-/** What a {@link Watch} tells. */
+/** An event from a {@link Watch}. */
 public sealed interface WatchEvent {
 
   /**
-   * A key has changed. Not each state in between is told, and one may be told twice.
+   * A key has changed. Intermediate states may be skipped, and a state may be delivered twice.
    *
-   * @param state what the key holds now, siblings included; absent: it was deleted
-   * @param replayed told again, because another replica is followed now: you may have had newer
-   *     states of the key
+   * @param state the key's current state, including siblings; absent if the key was deleted
+   * @param replayed true if the change was resent after the watch switched replicas, so you may
+   *     already have seen a newer state
    */
   record Change(KeyState state, boolean replayed) implements WatchEvent {}
 
   /**
-   * Changes before this may be missing. A watch {@linkplain Watch#includingCurrent() including what
-   * there is} tells all that exists then, and what has not come again until {@link Synced} is gone.
-   * With another one, read the keys once {@link Synced} has come.
+   * Earlier changes may have been missed. A watch that {@linkplain Watch#includingCurrent()
+   * includes the current state} resends every existing key, and any key that is not resent before
+   * {@link Synced} no longer exists. With any other watch, reread the keys after {@link Synced}.
    */
   record Gap() implements WatchEvent {}
 
   /**
-   * Comes once after the beginning, and after every gap. Whatever was written before, and has not
-   * come, is shown by every read at QUORUM.
+   * Sent once after the watch starts and after every gap. Any earlier write that the watch has not
+   * delivered is visible to every QUORUM read.
    */
   record Synced() implements WatchEvent {}
 }

@@ -4,10 +4,10 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalInt;
 
-/** How a write is carried out. What is not set is as the bucket says. */
+/** Options for a write. Unset options use the bucket's defaults. */
 public final class WriteOptions {
 
-  /** As the bucket says. */
+  /** Uses the bucket's defaults. */
   public static final WriteOptions DEFAULT = builder().build();
 
   private final Optional<Consistency> consistency;
@@ -16,7 +16,7 @@ public final class WriteOptions {
   private final Optional<Durability> durability;
   private final Optional<RequestId> requestId;
 
-  /** Whether the request id was drawn for this write, so that nobody has sent it before. */
+  /** True if the request ID was generated for this write, so it has never been sent before. */
   private final boolean drawn;
 
   private WriteOptions(Builder builder) {
@@ -29,7 +29,7 @@ public final class WriteOptions {
   }
 
   /**
-   * Begins with nothing set.
+   * Creates a builder with no options set.
    *
    * @return a new builder
    */
@@ -38,7 +38,7 @@ public final class WriteOptions {
   }
 
   /**
-   * Sets the level, and nothing else.
+   * Creates options that set only the consistency level.
    *
    * @param level how many replicas must acknowledge
    * @return the options
@@ -48,7 +48,7 @@ public final class WriteOptions {
   }
 
   /**
-   * Begins with these options.
+   * Creates a builder that starts from these options.
    *
    * @return a new builder
    */
@@ -63,7 +63,7 @@ public final class WriteOptions {
     return builder;
   }
 
-  /** The same with a request id: a new one unless there is one already. */
+  /** Returns these options with a request ID, generating one if necessary. */
   WriteOptions identified() {
     return requestId.isPresent() ? this : toBuilder().drawn(RequestId.random()).build();
   }
@@ -72,7 +72,7 @@ public final class WriteOptions {
     return drawn;
   }
 
-  /** The same without a request id: for another write than the one it names. */
+  /** Returns these options without a request ID, for use with a different write. */
   WriteOptions anonymous() {
     if (requestId.isEmpty()) {
       return this;
@@ -83,45 +83,45 @@ public final class WriteOptions {
   }
 
   /**
-   * The level.
+   * Returns the consistency level.
    *
-   * @return empty: as the bucket says, or a number of replicas
+   * @return the level, or empty if the bucket's default or a replica count applies
    */
   public Optional<Consistency> consistency() {
     return consistency;
   }
 
   /**
-   * The number of replicas that must acknowledge, in place of a level.
+   * Returns the number of replicas that must acknowledge, which is an alternative to a level.
    *
-   * @return empty: as the level says
+   * @return the count, or empty if the consistency level applies
    */
   public OptionalInt replicas() {
     return replicas;
   }
 
   /**
-   * Whether nodes that stand in for absent replicas count.
+   * Returns whether fallback nodes count toward the consistency level.
    *
-   * @return empty: as the bucket says
+   * @return the mode, or empty for the bucket's default
    */
   public Optional<Handoff> handoff() {
     return handoff;
   }
 
   /**
-   * When an acknowledgement counts.
+   * Returns the durability that an acknowledgment requires.
    *
-   * @return empty: as the bucket says
+   * @return the mode, or empty for the bucket's default
    */
   public Optional<Durability> durability() {
     return durability;
   }
 
   /**
-   * The name of the write.
+   * Returns the write's request ID.
    *
-   * @return empty: the client draws one for each write
+   * @return the ID, or empty if the client generates one for each write
    */
   public Optional<RequestId> requestId() {
     return requestId;
@@ -139,7 +139,7 @@ public final class WriteOptions {
     private Builder() {}
 
     /**
-     * Sets the level, in place of a number of replicas.
+     * Sets the consistency level and clears the replica count.
      *
      * @param level how many replicas must acknowledge
      * @return this builder
@@ -151,9 +151,9 @@ public final class WriteOptions {
     }
 
     /**
-     * Sets the number of replicas that must acknowledge, in place of a level.
+     * Sets the number of replicas that must acknowledge and clears the consistency level.
      *
-     * @param number 1 to N
+     * @param number a count from 1 to N
      * @return this builder
      */
     public Builder replicas(int number) {
@@ -163,7 +163,7 @@ public final class WriteOptions {
     }
 
     /**
-     * Says whether nodes that stand in for absent replicas count.
+     * Sets whether fallback nodes count toward the consistency level.
      *
      * @param mode strict or sloppy
      * @return this builder
@@ -174,9 +174,9 @@ public final class WriteOptions {
     }
 
     /**
-     * Says when an acknowledgement counts.
+     * Sets the durability that an acknowledgment requires.
      *
-     * @param mode what a replica must have done
+     * @param mode how durably a replica must store the write
      * @return this builder
      */
     public Builder durability(Durability mode) {
@@ -185,9 +185,9 @@ public final class WriteOptions {
     }
 
     /**
-     * Names the write: for a write that is repeated over restarts of your program.
+     * Sets the request ID, so that you can safely retry the write after your program restarts.
      *
-     * @param id the same for each time that the write is sent, and for no other write
+     * @param id an ID that is unique to this write and the same for all of its retries
      * @return this builder
      */
     public Builder requestId(RequestId id) {
@@ -196,7 +196,7 @@ public final class WriteOptions {
       return this;
     }
 
-    /** Names the write with an id that was just made for it. */
+    /** Sets a newly generated request ID. */
     Builder drawn(RequestId id) {
       requestId = Optional.of(id);
       drawn = true;
@@ -204,7 +204,7 @@ public final class WriteOptions {
     }
 
     /**
-     * Ends the building.
+     * Builds the options.
      *
      * @return the options
      */

@@ -1,14 +1,14 @@
 package io.kindred.client;
 
-/** What a failure means for the write that was asked for. */
+/** Whether a failed operation's write was applied. */
 public enum WriteOutcome {
   /**
-   * No write failed: the operation was a read, or an update that is stored ({@link
+   * No write failed. The operation was a read, or an update whose value was stored (see {@link
    * ConflictException#applied()}).
    */
   NONE,
-  /** The write did not happen, and will never become visible. */
+  /** The write was not applied and will never become visible. */
   NOT_APPLIED,
-  /** The write may be there now, or appear later. */
+  /** The write may have been applied, or may become visible later. */
   UNKNOWN
 }

@@ -3,15 +3,17 @@ package io.kindred.client;
 import java.util.Optional;
 
 /**
- * How far a write had come when it was answered. It goes on to all N replicas afterwards.
+ * A write's replication status at the time of the response. Replication to all N replicas continues
+ * afterward.
  *
- * @param achieved the level that was met; empty if a number of replicas was asked for
- * @param acked how many replicas of the key had acknowledged
- * @param hinted how many hints for replicas that are away were stored durably
- * @param synced how many of {@code acked} came after an fsync
- * @param replayed whether the request id was known, so that this is the answer of the earlier write
- * @param coordinator the id of the node that coordinated the write
- * @param topologyEpoch the version of the layout that said where to write
+ * @param achieved the level that was met, or empty if the request specified a replica count
+ * @param acked how many replicas acknowledged the write
+ * @param hinted how many hints for unavailable replicas were stored durably
+ * @param synced how many of those replicas had fsynced the write
+ * @param replayed whether the request ID was recognized, so that this is the earlier write's
+ *     response
+ * @param coordinator the ID of the node that coordinated the write
+ * @param topologyEpoch the map version that was used to choose the replicas
  */
 public record WriteReport(
     Optional<Consistency> achieved,

@@ -4,43 +4,42 @@ import java.util.Objects;
 import java.util.OptionalLong;
 
 /**
- * A put or a delete is done.
+ * The result of a put or delete.
  *
- * @param context covers this write and what it superseded: for the next write of the key, or to
- *     read this one back at any level
- * @param dot the name of the version, or of the deletion, that this write made
- * @param versionsHeld how many versions the coordinating replica held right after it, this one
- *     included; more than 1: writes raced, read and resolve. 0: not known
- * @param report how far the write had come
- * @param revision what this write has made of the key's revision; empty: the bucket is not
- *     linearizable
+ * @param context a context that covers this write and the versions that it replaced; use it for the
+ *     next write, or to read this write back at any consistency level
+ * @param dot the dot of the version or deletion that this write created
+ * @param versionsHeld the number of versions on the coordinating replica right after the write,
+ *     including this one, or 0 if unknown; if it is more than 1, read the key and resolve its
+ *     siblings
+ * @param report the write's replication status
+ * @param revision the key's new revision, or empty if the bucket is not linearizable
  */
 public record WriteResult(
     CausalContext context, Dot dot, int versionsHeld, WriteReport report, OptionalLong revision) {
 
   public WriteResult {
-    // Checks that nothing is null.
     Objects.requireNonNull(context, "context");
     Objects.requireNonNull(dot, "dot");
     Objects.requireNonNull(report, "report");
   }
 
   /**
-   * A write in a bucket that is not linearizable.
+   * Creates a result for a bucket that is not linearizable.
    *
-   * @param context covers this write and what it superseded
-   * @param dot the name of the version that it made
-   * @param versionsHeld how many versions the coordinating replica held right after it
-   * @param report how far the write had come
+   * @param context a context that covers this write and the versions that it replaced
+   * @param dot the dot of the version that the write created
+   * @param versionsHeld the number of versions on the coordinating replica right after the write
+   * @param report the write's replication status
    */
   public WriteResult(CausalContext context, Dot dot, int versionsHeld, WriteReport report) {
     this(context, dot, versionsHeld, report, OptionalLong.empty());
   }
 
   /**
-   * Tells whether another version stands beside this one.
+   * Returns whether this write has siblings.
    *
-   * @return whether the coordinating replica held more than this version
+   * @return true if the coordinating replica had other versions as well
    */
   public boolean raced() {
     return versionsHeld > 1;

@@ -1,29 +1,29 @@
 package io.kindred.client;
 
-/** What became of the write with a request id. */
+/** The status of a write, looked up by its request ID. */
 public sealed interface WriteState permits WriteState.Applied, WriteState.NotSeen {
 
   /**
-   * What the replicas that were asked hold.
+   * Returns a context that covers the state of the contacted replicas.
    *
-   * @return the context that covers it
+   * @return the context
    */
   CausalContext context();
 
   /**
-   * The write has happened.
+   * The write was applied.
    *
-   * @param dot the name of the version that it made
-   * @param context what the replicas that were asked hold
+   * @param dot the dot of the version that the write created
+   * @param context a context that covers the state of the contacted replicas
    */
   record Applied(Dot dot, CausalContext context) implements WriteState {}
 
   /**
-   * None of the replicas that were asked holds the write: it was not applied, or is on its way, or
-   * was superseded since. After an answer at {@link Consistency#ALL}, and with no write since, it
-   * was not applied.
+   * None of the contacted replicas has the write. It was not applied, is still in flight, or has
+   * been overwritten. If the lookup used {@link Consistency#ALL} and the key has not been written
+   * since, the write was not applied.
    *
-   * @param context what the replicas that were asked hold
+   * @param context a context that covers the state of the contacted replicas
    */
   record NotSeen(CausalContext context) implements WriteState {}
 }

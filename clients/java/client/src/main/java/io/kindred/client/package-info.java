@@ -1,10 +1,10 @@
 /**
- * The Java client of Kindred, a Dynamo-style key-value store.
+ * The Java client for Kindred, a Dynamo-style key-value store.
  *
- * <p>Start at {@link io.kindred.client.KindredClient}, which blocks, or {@link
- * io.kindred.client.KindredAsyncClient}, which answers with {@link
- * java.util.concurrent.CompletableFuture}s. Both are views of one engine. Everything that an answer
- * holds is immutable; absence and conflict are answers and not errors, see {@link
+ * <p>Start with the blocking {@link io.kindred.client.KindredClient}, or with {@link
+ * io.kindred.client.KindredAsyncClient}, which returns {@link
+ * java.util.concurrent.CompletableFuture}s. Both share one engine, and all results are immutable.
+ * An absent key or a conflict is a result rather than an error; see {@link
  * io.kindred.client.GetResult}.
  */
 package io.kindred.client;

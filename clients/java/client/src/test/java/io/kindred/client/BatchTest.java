@@ -122,12 +122,12 @@ class BatchTest {
     assertEquals(batch.toByteString(), first.get(0).getPut().getOptions().getRequestId());
     RequestId last = RequestId.copyOf(new byte[] {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2});
     assertEquals(last.toByteString(), first.get(2).getDelete().getOptions().getRequestId());
-    // Told as not applied, and never sent again.
+    // The server reported it as not applied, so it is never resent.
     assertEquals(
         WriteOutcome.NOT_APPLIED, assertInstanceOf(Failure.class, items.get(0)).error().outcome());
     assertInstanceOf(Success.class, items.get(1));
     KindredException error = assertInstanceOf(Failure.class, items.get(2)).error();
-    // The first attempt broke off with this item under way.
+    // The first attempt was interrupted while this item was in flight.
     assertEquals(WriteOutcome.UNKNOWN, error.outcome());
     assertEquals(io.kindred.client.ErrorReason.BUCKET_UNKNOWN, error.reason());
     assertEquals(last, error.requestId().orElseThrow());

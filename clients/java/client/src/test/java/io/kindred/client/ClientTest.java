@@ -25,7 +25,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** Single operations against nodes that answer as the test says. */
+/** Tests single operations against scripted nodes. */
 @Timeout(60)
 class ClientTest {
 
@@ -54,7 +54,7 @@ class ClientTest {
     return Stream.concat(first.puts.stream(), second.puts.stream()).toList();
   }
 
-  /** Both nodes fail the first put that comes to either, and take the next. */
+  /** Fails the first put that reaches either node, and accepts later ones. */
   private void failFirstPut(RuntimeException error) {
     AtomicInteger count = new AtomicInteger();
     for (ScriptedNode node : List.of(first, second)) {
@@ -81,7 +81,7 @@ class ClientTest {
     client.put(KEY, Value.of("milk"));
     assertEquals(1, first.puts.size());
     assertEquals(1, second.puts.size());
-    // The first may have been applied.
+    // The first attempt may have been applied.
     PutRequest.Builder marked = first.puts.get(0).toBuilder();
     marked.getOptionsBuilder().setRetry(true);
     assertEquals(marked.build(), second.puts.get(0));
@@ -98,7 +98,7 @@ class ClientTest {
 
   @Test
   void takesTurnsBetweenEndpoints() {
-    // Both are connected once each has answered.
+    // Both nodes are connected once each has responded.
     for (int i = 0; i < 20; i++) {
       client.get(KEY);
     }
@@ -307,7 +307,7 @@ class ClientTest {
                     true)
                 .setRetryAfter(Requests.duration(Duration.ofMillis(300)))));
     CompletableFuture<WriteResult> put = client.async().put(KEY, Value.of("milk"));
-    // Two reads reach both nodes: the answer to the put has come by then.
+    // Two reads reach both nodes, so the put's response has arrived by the time they finish.
     client.get(KEY);
     client.get(KEY);
     client.close();

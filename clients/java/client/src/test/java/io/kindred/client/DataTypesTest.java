@@ -31,7 +31,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** Values that merge by themselves, against a node that adds up what it is sent. */
+/** Tests CRDTs against a node that sums the amounts that it receives. */
 @Timeout(60)
 class DataTypesTest {
 
@@ -46,7 +46,7 @@ class DataTypesTest {
           .channels(InProcessChannelBuilder::forName)
           .build();
 
-  /** Answers that the node holds back. */
+  /** Responses that the node is delaying. */
   private final Queue<Runnable> heldBack = new ConcurrentLinkedQueue<>();
 
   private final AtomicLong count = new AtomicLong();
@@ -190,7 +190,7 @@ class DataTypesTest {
     assertEquals(WriteOutcome.UNKNOWN, told(visits.add(5)).outcome());
     assertEquals(ErrorReason.WRITER_EXPIRED, told(visits.add(2)).reason());
     assertEquals(3, visits.add(3).get());
-    // Nothing is uncertain now, so it begins anew by itself.
+    // No addition is uncertain, so the counter registers a new writer automatically.
     assertEquals(4, visits.add(4).get());
     assertEquals(List.of(0L, 5L, 2L, 0L, 3L, 7L, 0L, 4L), totals());
   }
@@ -250,7 +250,7 @@ class DataTypesTest {
     assertEquals(List.of(0L, 1L, 3L, 1L, 0L, Long.MAX_VALUE), totals());
   }
 
-  /** What the future itself is told, with nothing around it. */
+  /** Returns the future's own exception, without any wrapper. */
   private static KindredException told(CompletableFuture<Long> future) throws Exception {
     return (KindredException) future.handle((value, error) -> error).get();
   }
@@ -309,7 +309,7 @@ class DataTypesTest {
 
   @Test
   void flagsRegistersAndExtremaSendTheirChanges() {
-    // The node answers with what it was sent, as if it were the value.
+    // The node echoes the change back as the value.
     node.onUpdate =
         (request, answer) -> {
           Change change = request.getChanges(0);
@@ -349,7 +349,7 @@ class DataTypesTest {
     KindredException merged = assertThrows(KindredException.class, () -> client.get(KEY));
     assertEquals(ErrorReason.TYPE_MISMATCH, merged.reason());
     assertEquals(Status.Code.FAILED_PRECONDITION, merged.code());
-    assertTrue(merged.getMessage().contains("merges by itself"), merged::getMessage);
+    assertTrue(merged.getMessage().contains("holds a CRDT"), merged::getMessage);
 
     node.onBatchGet =
         (request, answers) ->
@@ -364,6 +364,6 @@ class DataTypesTest {
     Counter visits = client.counter("default", "visits");
     KindredException put = assertThrows(KindredException.class, visits::value);
     assertEquals(ErrorReason.TYPE_MISMATCH, put.reason());
-    assertTrue(put.getMessage().contains("was put"), put::getMessage);
+    assertTrue(put.getMessage().contains("plain value"), put::getMessage);
   }
 }

@@ -14,7 +14,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** Two partitions: the key of a zero byte lives in the upper one, "user:2" in the lower one. */
+/** Uses two partitions. The zero-byte key is in the upper one, and "user:2" is in the lower one. */
 @Timeout(60)
 class DirectRoutingTest {
 
@@ -101,7 +101,7 @@ class DirectRoutingTest {
                   ScriptedNode.absent("c").toBuilder()
                       .setReport(ReadReport.newBuilder().setTopologyEpoch(2))
                       .build());
-      // At most once a second, so that this takes about as long.
+      // The table is refreshed at most once per second, so this takes about a second.
       while (home.gets.isEmpty()) {
         client.get(UPPER);
       }

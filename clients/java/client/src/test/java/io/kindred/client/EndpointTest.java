@@ -33,7 +33,7 @@ class EndpointTest {
   void oneThatNeverConnectsIsGivenASecond() {
     assertTrue(isNearAfter(0));
     assertFalse(isNearAfter(1_000));
-    // Each attempt ends at some time, and another begins.
+    // Each connection attempt eventually fails, and another one starts.
     channel.state = ConnectivityState.TRANSIENT_FAILURE;
     assertFalse(isNearAfter(0));
     channel.state = ConnectivityState.CONNECTING;
@@ -46,7 +46,7 @@ class EndpointTest {
     assertTrue(isNearAfter(100_000));
   }
 
-  /** A channel in a state that the test says. */
+  /** A channel whose state the test controls. */
   private static final class FixedChannel extends ManagedChannel {
     private volatile ConnectivityState state = ConnectivityState.CONNECTING;
 
@@ -57,7 +57,7 @@ class EndpointTest {
 
     @Override
     public void notifyWhenStateChanged(ConnectivityState source, Runnable callback) {
-      // The test asks for the state itself.
+      // The test polls the state instead.
     }
 
     @Override

@@ -23,7 +23,7 @@ class KeyTest {
 
   @Test
   void withoutAGroupTheNameIsThatOfTheBucket() {
-    // The server refuses the second.
+    // The server rejects the second name.
     for (String name : List.of("b", "b/")) {
       io.kindred.v1.Key message = Requests.key(Key.of(name, "k"));
       assertEquals(name, message.getBucket());

@@ -18,7 +18,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** Writes under a condition, and locks, against a node that answers as the test says. */
+/** Tests conditional writes and locks against a scripted node. */
 @Timeout(60)
 class LockTest {
 

@@ -15,7 +15,7 @@ import java.util.Optional;
 import javax.net.ssl.SSLHandshakeException;
 import org.junit.jupiter.api.Test;
 
-/** The words of gRPC and Java; clients/conformance has the real ones. */
+/** Uses copies of gRPC and JDK error messages. The conformance suite triggers the real errors. */
 class NoConnectionTest {
 
   private static Status failed(Throwable cause) {
@@ -37,7 +37,7 @@ class NoConnectionTest {
             .contains("not trusted here"));
     assertTrue(text(new IOException("No name matching a found")).contains("for another host"));
     assertEquals("connection refused", text(new ConnectException("Connection refused: a:1")));
-    assertEquals("its name cannot be resolved", text(new UnknownHostException("a")));
+    assertEquals("the hostname cannot be resolved", text(new UnknownHostException("a")));
   }
 
   @Test

@@ -42,7 +42,7 @@ class PipelineTest {
   private static final AtomicInteger NAMES = new AtomicInteger();
   private static final Key KEY = Key.of("default", "a");
 
-  /** What came over which stream. */
+  /** A batch of operations and the stream that it arrived on. */
   private record Group(StreamObserver<PipelineResponse> stream, List<Operation> operations) {}
 
   private final ScriptedNode node = new ScriptedNode("pipeline-" + NAMES.incrementAndGet());
@@ -68,7 +68,7 @@ class PipelineTest {
 
               @Override
               public void onError(Throwable error) {
-                // The client has gone.
+                // The client has disconnected.
               }
 
               @Override
@@ -161,9 +161,10 @@ class PipelineTest {
     AtomicInteger asked = new AtomicInteger();
     Supplier<String> token =
         () -> {
-          // It is asked for when the stream is opened, when it is refused, and for the next stream.
+          // The token is fetched when the stream opens, after the rejection, and for the next
+          // stream.
           if (asked.incrementAndGet() == 2) {
-            throw new IllegalStateException("no answer from the identity provider");
+            throw new IllegalStateException("no response from the identity provider");
           }
           return "token";
         };
@@ -301,7 +302,7 @@ class PipelineTest {
       KindredException failure = assertInstanceOf(KindredException.class, error.getCause());
       assertEquals(ErrorReason.TOO_LARGE, failure.reason());
       assertEquals(WriteOutcome.NOT_APPLIED, failure.outcome());
-      // It has made room, and disturbs nobody.
+      // The operation has freed its slot and doesn't affect later ones.
       CompletableFuture<GetResult> get = pipeline.get(KEY);
       answer(groups.take());
       assertInstanceOf(GetResult.Found.class, get.get());
@@ -355,7 +356,7 @@ class PipelineTest {
     assertFalse(closed.isDone());
     answer(group);
     closed.get();
-    // Its answer is there: nothing more has to come for it.
+    // Its response has already arrived, so it needs no further message.
     assertNotNull(get.get(5, TimeUnit.SECONDS));
     assertThrows(IllegalStateException.class, () -> pipeline.get(KEY));
   }
@@ -407,7 +408,7 @@ class PipelineTest {
       pipeline.get(KEY).cancel(true);
       Key other = Key.of("default", "b");
       CompletableFuture<GetResult> next = pipeline.get(other);
-      // The cancelled one may have left already.
+      // The canceled operation may already have been sent.
       Group group = groups.take();
       boolean alone =
           group.operations().stream()

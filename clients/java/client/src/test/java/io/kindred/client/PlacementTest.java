@@ -18,7 +18,7 @@ import org.junit.jupiter.api.Test;
 
 class PlacementTest {
 
-  /** The vectors that all clients and the nodes share. */
+  /** Test vectors that the server and all clients share. */
   private static final Path VECTORS = Path.of("../../../test/golden/key-tokens.json");
 
   private static GetPlacementResponse.Builder table() {

@@ -30,7 +30,7 @@ class RetryPolicyTest {
           ErrorReason.RETRY_UNSAFE,
           ErrorReason.CONTENTION);
 
-  /** The longest waits that the jitter allows. */
+  /** Always picks the longest delay that the jitter allows. */
   private final RetryPolicy policy = new RetryPolicy(10, () -> 1.0);
 
   static AttemptFailure failure(ErrorReason reason, boolean safe, Optional<Duration> retryAfter) {

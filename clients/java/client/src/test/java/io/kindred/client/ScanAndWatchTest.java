@@ -62,7 +62,7 @@ class ScanAndWatchTest {
         ScriptedNode.detail(reason, io.kindred.v1.WriteOutcome.WRITE_OUTCOME_NOT_APPLIED, true));
   }
 
-  /** A message with a key for each letter. */
+  /** Builds a response with one key per letter. */
   private static ScanResponse page(String keys, String token, boolean done) {
     ScanResponse.Builder page = ScanResponse.newBuilder().setDone(done);
     keys.chars().forEach(letter -> page.addRows(ScanRow.newBuilder().setKey(key(letter))));

@@ -47,7 +47,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BiConsumer;
 import java.util.function.Function;
 
-/** A node in this process that answers as a test says, and remembers what it was asked. */
+/** An in-process node that returns scripted responses and records its requests. */
 final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseable {
 
   final List<GetRequest> gets = new CopyOnWriteArrayList<>();
@@ -72,7 +72,7 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
   volatile BiConsumer<WatchRequest, StreamObserver<WatchResponse>> onWatch;
   volatile Function<StreamObserver<PipelineResponse>, StreamObserver<PipelineRequest>> onPipeline;
 
-  /** The table of homes, if the node tells it. */
+  /** The placement table to serve, or null for none. */
   volatile GetPlacementResponse placement;
 
   final AtomicInteger placementsAsked = new AtomicInteger();

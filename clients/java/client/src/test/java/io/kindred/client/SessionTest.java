@@ -128,7 +128,7 @@ class SessionTest {
     CompletableFuture<WriteResult> other = session.put(OTHER, Value.of("3"));
     StreamObserver<PutResponse> first = waiting.take();
     StreamObserver<PutResponse> second = waiting.take();
-    // Those on another key do not wait: of the three, two are under way.
+    // Operations on another key don't wait, so two of the three are in flight.
     assertTrue(waiting.isEmpty());
     assertEquals(
         List.of("a", "b"),
@@ -163,7 +163,7 @@ class SessionTest {
     assertFalse(first.isDone());
     ScriptedNode.succeed(answer, ScriptedNode.stored("one", 1));
     last.get();
-    // It has waited for the first, which the node alone has seen.
+    // It waited for the first operation, which only the node has seen.
     assertEquals("one", minContext(0));
     assertEquals(1, node.puts.size());
     assertTrue(node.deletes.isEmpty());

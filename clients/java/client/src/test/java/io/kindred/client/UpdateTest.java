@@ -47,7 +47,7 @@ class UpdateTest {
     node.close();
   }
 
-  /** Answers reads one after the other; the last one for ever. */
+  /** Scripts the responses to successive reads. The last one repeats. */
   private void reads(GetResponse... answers) {
     Deque<GetResponse> left = new ArrayDeque<>(List.of(answers));
     node.onGet =
@@ -55,7 +55,7 @@ class UpdateTest {
             ScriptedNode.succeed(answer, left.size() > 1 ? left.poll() : left.peek());
   }
 
-  /** Answers puts one after the other, with a result or an error; the last one for ever. */
+  /** Scripts the results or errors of successive puts. The last one repeats. */
   private void writes(Object... answers) {
     Deque<Object> left = new ArrayDeque<>(List.of(answers));
     node.onPut =
@@ -160,8 +160,8 @@ class UpdateTest {
     assertEquals(3, steps.get());
     assertFalse(error.applied());
     assertEquals(io.kindred.client.ErrorReason.TOO_MANY_SIBLINGS, error.reason());
-    // That of the refusal covers siblings that are not among the versions: a put with it would
-    // supersede them unread.
+    // The error's context covers siblings that are not in versions(). A put with that context would
+    // replace them without reading them.
     assertEquals(CausalContext.of(ScriptedNode.bytes("c1")), error.context());
   }
 

@@ -15,7 +15,7 @@ import java.util.Collection;
 import java.util.List;
 import java.util.TreeSet;
 
-/** Two people change one cart at once, and nothing is lost. */
+/** Two people change the same cart concurrently, and neither change is lost. */
 public final class Cart {
 
   private static final String[] LOCAL = {"127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402"};
@@ -23,13 +23,13 @@ public final class Cart {
   /**
    * Runs the example.
    *
-   * @param arguments the nodes of a cluster, as host:port; none: those of {@code npm start}
+   * @param arguments node addresses as host:port; defaults to the {@code npm start} cluster
    */
   public static void main(String[] arguments) {
     String[] nodes = arguments.length > 0 ? arguments : LOCAL;
     Key cart = Key.of("default", "cart");
     try (KindredClient client = KindredClient.builder().endpoints(nodes).build()) {
-      // Ann and Ben have both seen the milk. Neither sees what the other writes.
+      // Ann and Ben both start from the same version, so their writes are concurrent.
       CausalContext seen = client.put(cart, Value.of("milk")).context();
       client.put(cart, Value.of("eggs,milk"), seen);
       client.put(cart, Value.of("bread,milk"), seen);
@@ -37,8 +37,7 @@ public final class Cart {
       GetResult result = client.get(cart);
       if (result instanceof Conflict conflict) {
         System.out.println("conflict: " + conflict.values().stream().map(Value::text).toList());
-        // How to merge is yours to say. A put with the context of the read supersedes what was
-        // read.
+        // Merge the siblings. A put with the read's context replaces all of them.
         TreeSet<String> all = new TreeSet<>();
         conflict.values().forEach(value -> all.addAll(items(value)));
         client.put(cart, value(all), conflict.context());
@@ -47,7 +46,7 @@ public final class Cart {
         System.out.println("resolved: " + found.value().text());
       }
 
-      // The same in one call: read, resolve, change, write, and again if others were faster.
+      // update() reads, resolves, modifies and writes in one call, and retries if it loses a race.
       Resolver union = Resolvers.union(Cart::items, Cart::value);
       client.update(
           cart,

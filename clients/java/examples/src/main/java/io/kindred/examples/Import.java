@@ -14,12 +14,12 @@ public final class Import {
   /**
    * Runs the example.
    *
-   * @param nodes the nodes of a cluster, as host:port
+   * @param nodes node addresses as host:port
    */
   public static void main(String[] nodes) {
     AtomicInteger stored = new AtomicInteger();
     try (KindredClient client = KindredClient.builder().endpoints(nodes).build()) {
-      // Closing the pipeline waits for all answers. put() itself waits while 1,024 are under way.
+      // close() waits for all responses. put() blocks while 1,024 operations are in flight.
       try (KindredPipeline pipeline = client.pipeline()) {
         for (int i = 0; i < RECORDS; i++) {
           Key key = Key.of("default", "record/" + i);

@@ -10,48 +10,48 @@ import io.kindred.client.KindredClient;
 import io.kindred.client.Value;
 
 /**
- * What needs one winner: a name that nobody else has, and work that one process does at a time.
- * Needs a linearizable bucket {@code locks}.
+ * Claims a unique name and takes a distributed lock. Requires a linearizable bucket named {@code
+ * locks}.
  */
 public final class Locks {
 
   /**
    * Runs the example.
    *
-   * @param nodes the nodes of a cluster, as host:port
+   * @param nodes node addresses as host:port
    */
   public static void main(String[] nodes) {
     try (KindredClient client = KindredClient.builder().endpoints(nodes).build()) {
       Key captain = Key.of("locks", "name/captain");
 
-      // A unique name: of all who put it, one succeeds.
+      // Claim a unique name. Only one of these puts succeeds.
       for (String person : new String[] {"Ann", "Ben"}) {
         ConditionalResult taken =
             client.when(Condition.absent()).returningCurrent().put(captain, Value.of(person));
         if (taken instanceof NotApplied other && other.current().get() instanceof Found found) {
-          System.out.println(person + " is late: " + found.value().text());
+          System.out.println(person + " lost to " + found.value().text());
         } else {
           System.out.println(person + " is captain");
         }
       }
 
-      // A change by revision: it fails if anybody has written since the read.
+      // Compare-and-set: this put is not applied if the key has been written since the read.
       long seen = client.get(captain).revision().orElseThrow();
       ConditionalResult passed =
           client.when(Condition.revision(seen)).put(captain, Value.of("Ben"));
-      System.out.println("passed on: " + passed.applied());
+      System.out.println("transferred: " + passed.applied());
 
-      // It frees itself 10 s after its holder is gone. A leader holds one for as long as it leads.
+      // The lock expires 10 s after its holder dies. For leader election, hold it while leading.
       try (HeldLock lock = client.lock(Key.of("locks", "reports")).acquire()) {
         work(lock);
       }
     }
   }
 
-  /** Gives the token to whatever it writes to, which refuses one smaller than it has seen. */
+  /** Real code would send the token to the protected resource, which rejects older tokens. */
   private static void work(HeldLock lock) {
     if (lock.isHeld()) {
-      System.out.println("working, with a token: " + (lock.token() > 0));
+      System.out.println("has a fencing token: " + (lock.token() > 0));
     }
   }
 

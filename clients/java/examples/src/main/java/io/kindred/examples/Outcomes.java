@@ -14,19 +14,19 @@ import io.kindred.client.WriteOutcome;
 import io.kindred.client.WriteState;
 import java.util.concurrent.CompletionException;
 
-/** Futures, and what an error says of a write. */
+/** Shows how to use futures and how to check the outcome of a write. */
 public final class Outcomes {
 
   /**
    * Runs the example.
    *
-   * @param nodes the nodes of a cluster, as host:port
+   * @param nodes node addresses as host:port
    */
   public static void main(String[] nodes) {
     try (KindredAsyncClient client = KindredClient.builder().endpoints(nodes).buildAsync()) {
       Key order = Key.of("default", "order/17");
 
-      // An id of your own outlives your process: the same write may be sent again after a restart.
+      // If you store your own request ID, you can safely retry the write after a restart.
       RequestId id = RequestId.random();
       WriteOptions named = WriteOptions.builder().requestId(id).build();
       client
@@ -49,7 +49,7 @@ public final class Outcomes {
       return "stored";
     }
     if (failure.reason() == ErrorReason.KEY_EXISTS) {
-      return "refused, and certainly not applied: "
+      return "rejected and not applied: "
           + (failure.outcome() == WriteOutcome.NOT_APPLIED);
     }
     return failure.getMessage();

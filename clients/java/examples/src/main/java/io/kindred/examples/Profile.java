@@ -9,13 +9,13 @@ import io.kindred.client.ReadOptions;
 import io.kindred.client.Value;
 import io.kindred.client.WriteOptions;
 
-/** Reads at ONE, the fastest level, and sees its own writes all the same. */
+/** Uses a session to read its own writes at ONE, the fastest consistency level. */
 public final class Profile {
 
   /**
    * Runs the example.
    *
-   * @param nodes the nodes of a cluster, as host:port
+   * @param nodes node addresses as host:port
    */
   public static void main(String[] nodes) {
     try (KindredClient client =
@@ -28,7 +28,7 @@ public final class Profile {
       Key profile = Key.of("default", "profile/7");
       for (int version = 1; version <= 20; version++) {
         session.put(profile, Value.of("version " + version));
-        // Another replica may answer, and may not have the write yet: then it is asked elsewhere.
+        // If the replica doesn't have the write yet, the read goes to another replica.
         if (session.get(profile) instanceof Found found
             && !found.value().text().equals("version " + version)) {
           throw new IllegalStateException("read " + found.value().text());

@@ -26,14 +26,14 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
 
-/** The methods that README.md shows, so that they compile. */
+/** The snippets in README.md, kept here to ensure that they compile. */
 final class Snippets {
 
   static void readAndWrite(KindredClient client) {
-    // A bucket, and a key of text or bytes.
+    // A key has a bucket and a name, which can be a string or bytes.
     Key key = Key.of("default", "cart/ann");
 
-    // Or get(key, ReadOptions.at(Consistency.ONE)).
+    // To choose a consistency level, use get(key, ReadOptions.at(Consistency.ONE)).
     GetResult result = client.get(key);
     String text =
         result.fold(
@@ -42,9 +42,9 @@ final class Snippets {
             absent -> "nothing");
     System.out.println(text);
 
-    // Supersedes exactly what was read.
+    // A write with a context replaces exactly the versions that were read.
     client.put(key, Value.of("milk"), result.context());
-    // Blind: the bucket says what it supersedes, or you do.
+    // A blind write uses the bucket's mode unless you specify one.
     client.put(key, Value.of("milk"));
     client.put(key, Value.of("milk"), BlindWrite.ADD_SIBLING);
     client.put(
@@ -59,7 +59,7 @@ final class Snippets {
 
   static void readMany(KindredClient client, List<Key> keys) {
     for (BatchItem<GetResult> item : client.batchGet(keys)) {
-      // Items fail alone.
+      // Each item succeeds or fails independently.
       if (item instanceof BatchItem.Failure<GetResult> failure) {
         System.out.println(keys.get(item.index()) + ": " + failure.error());
       }
@@ -67,7 +67,7 @@ final class Snippets {
   }
 
   static void count(KindredClient client) {
-    // Keep the counter: it sends together what many threads add at the same time.
+    // Reuse the counter, because it batches concurrent additions into one request.
     Counter visits = client.counter("default", "visits");
     System.out.println(visits.add(1));
 
@@ -75,19 +75,19 @@ final class Snippets {
     tags.add("red");
     System.out.println(tags.contains("red"));
 
-    // Several under one key, each a field.
+    // One key can hold several values as named fields.
     Key shop = Key.of("default", "shop");
     client.dataTypes(shop, DataTypeOptions.at("page", "visits")).counter().add(1);
   }
 
   static void writeReports(KindredClient client, Consumer<HeldLock> work) {
-    // Of all who put this, one succeeds.
-    Condition nobody = Condition.absent();
-    if (client.when(nobody).put(Key.of("locks", "name/captain"), Value.of("Ann")).applied()) {
+    // If several clients put this key concurrently, only one succeeds.
+    Condition absent = Condition.absent();
+    if (client.when(absent).put(Key.of("locks", "name/captain"), Value.of("Ann")).applied()) {
       System.out.println("Ann is captain");
     }
 
-    // Waits until nobody else holds the lock. withPatience(...) bounds that.
+    // acquire() waits until the lock is free. Use withPatience(...) to limit the wait.
     try (HeldLock lock = client.lock(Key.of("locks", "reports")).acquire()) {
       work.accept(lock);
     }
@@ -139,7 +139,7 @@ final class Snippets {
     String ann = "default/visits/ann";
     client.put(Key.of(ann, "2026-01-02"), Value.of("two pages"));
     client.put(Key.of(ann, "2026-01-01"), Value.of("one page"));
-    // 2026-01-01 comes first; with reversed(), last.
+    // The scan returns 2026-01-01 first. Use reversed() for descending order.
     for (Key day : client.scan(KeyRange.all(ann))) {
       client.delete(day);
     }

@@ -15,7 +15,7 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 
-/** Each example does what it says, against three real nodes. */
+/** Runs each example against three real nodes. */
 class ExamplesTest {
 
   private static LocalCluster cluster;
@@ -69,24 +69,24 @@ class ExamplesTest {
   @Test
   void outcomes() {
     assertEquals(
-        List.of("seen: true", "refused, and certainly not applied: true"), run(Outcomes::main));
+        List.of("seen: true", "rejected and not applied: true"), run(Outcomes::main));
   }
 
   @Test
   void locks() {
     assertEquals(
         List.of(
-            "Ann is captain", "Ben is late: Ann", "passed on: true", "working, with a token: true"),
+            "Ann is captain", "Ben lost to Ann", "transferred: true", "has a fencing token: true"),
         run(Locks::main));
   }
 
-  /** Who copies from the README gets the program that was tested here. */
+  /** Ensures that the README shows exactly the program that is tested here. */
   @Test
   void theReadmeShowsTheCart() throws IOException {
     String readme = Files.readString(Path.of("../README.md"));
     String program =
         Files.readString(Path.of("src/main/java/io/kindred/examples/Cart.java"))
             .replace("package io.kindred.examples;\n\n", "");
-    assertTrue(readme.contains(program), "the README shows another Cart.java");
+    assertTrue(readme.contains(program), "the README does not match Cart.java");
   }
 }

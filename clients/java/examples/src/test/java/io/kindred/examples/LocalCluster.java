@@ -13,7 +13,7 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 
-/** Three real nodes on this machine, started from the repository that this client stands in. */
+/** A local cluster of three real nodes, started from this repository. */
 final class LocalCluster implements AutoCloseable {
 
   private static final Path REPOSITORY = Path.of("../../..").toAbsolutePath().normalize();
@@ -49,7 +49,7 @@ final class LocalCluster implements AutoCloseable {
     reader.start();
     if (!ready.await(READY_WITHIN_SECONDS, TimeUnit.SECONDS) || !process.isAlive()) {
       close();
-      throw new IllegalStateException("no cluster (npm ci in the repository installs it): " + log);
+      throw new IllegalStateException("the cluster did not start (did you run npm ci?): " + log);
     }
   }
 
@@ -74,7 +74,7 @@ final class LocalCluster implements AutoCloseable {
     }
   }
 
-  /** Clients, peers and HTTP stand a hundred apart. */
+  /** Finds a free base port. The client, peer and HTTP ports are 100 apart. */
   private static int freeBase() {
     while (true) {
       int base = ThreadLocalRandom.current().nextInt(24_000, 24_800);

@@ -12,7 +12,7 @@ import org.junit.jupiter.api.Test;
 
 class SnippetsTest {
 
-  /** Each snippet of the README is made of methods that compile. */
+  /** Checks that every Java snippet in the README appears in Snippets.java. */
   @Test
   void theReadmeShowsMethodsThatCompile() throws IOException {
     String readme = Files.readString(Path.of("../README.md"));
@@ -27,7 +27,7 @@ class SnippetsTest {
             .toList();
     assertTrue(snippets.size() >= 2, () -> "only " + snippets.size() + " snippets");
     for (String snippet : snippets) {
-      assertTrue(program.contains(snippet), () -> "Snippets.java does not have this:\n" + snippet);
+      assertTrue(program.contains(snippet), () -> "Snippets.java is missing this snippet:\n" + snippet);
     }
   }
 }

@@ -11,8 +11,8 @@ import java.util.concurrent.Phaser;
 import java.util.concurrent.atomic.LongAdder;
 
 /**
- * Adds 1 to an exact counter until told to end, because a message for each addition would cost more
- * than the addition.
+ * Increments an exact counter until it is stopped. The loop runs here because a message from the
+ * runner would cost more than each addition.
  */
 final class Adder {
 
@@ -20,7 +20,7 @@ final class Adder {
   private final LongAdder acknowledged = new LongAdder();
   private final LongAdder unknown = new LongAdder();
 
-  /** Those who add, and who waits for their end. */
+  /** Tracks the workers and the thread that waits for them. */
   private final Phaser adding = new Phaser(1);
 
   private volatile boolean over;
@@ -36,7 +36,7 @@ final class Adder {
     }
   }
 
-  /** Answers when nothing is in progress any more. */
+  /** Stops the workers and returns once no addition is in flight. */
   JsonObject end() {
     over = true;
     adding.arriveAndAwaitAdvance();
@@ -64,7 +64,7 @@ final class Adder {
     WriteOutcome outcome =
         error instanceof KindredException failure ? failure.outcome() : WriteOutcome.UNKNOWN;
     if (error == null || outcome == WriteOutcome.NONE) {
-      // NONE: it counts, and its value could not be read.
+      // NONE means that the addition was counted but the value could not be read.
       acknowledged.increment();
     } else if (outcome == WriteOutcome.UNKNOWN) {
       unknown.increment();

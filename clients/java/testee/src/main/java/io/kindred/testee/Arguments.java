@@ -28,7 +28,7 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.Optional;
 
-/** Reads the arguments of a request. */
+/** Parses the arguments of a request. */
 final class Arguments {
 
   private Arguments() {}

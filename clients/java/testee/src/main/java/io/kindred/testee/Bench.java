@@ -27,8 +27,8 @@ import java.util.concurrent.atomic.LongAdder;
 import java.util.function.Supplier;
 
 /**
- * Measures how many operations a second the bare stub, the client and its pipeline get through:
- * keys at random out of 10,000, values of 100 bytes, 64 unary operations in flight.
+ * Measures the throughput of the generated stub, the client and the pipeline. It uses 10,000 random
+ * keys, 100-byte values and 64 unary operations in flight.
  */
 public final class Bench {
 
@@ -37,7 +37,7 @@ public final class Bench {
   private static final int ROUNDS = 5;
   private static final int KEYS = 10_000;
 
-  /** A busy machine is slow, and not broken. */
+  /** A generous timeout, so that a busy machine doesn't cause failures. */
   private static final Duration PATIENCE = Duration.ofSeconds(60);
 
   private static final byte[] VALUE = new byte[100];
@@ -53,8 +53,8 @@ public final class Bench {
   /**
    * Prints one line of JSON.
    *
-   * @param arguments the endpoints, separated by commas, and for how many seconds to run each part
-   * @throws InterruptedException if it is interrupted
+   * @param arguments the comma-separated endpoints, and the number of seconds to run each part
+   * @throws InterruptedException if the thread is interrupted
    */
   public static void main(String[] arguments) throws InterruptedException {
     if (arguments.length != 2) {
@@ -92,9 +92,8 @@ public final class Bench {
               new Series("onePut", 1, () -> client.put(key(), value())),
               new Series("pipelineGet", PIPELINED, () -> pipeline.get(key())),
               new Series("pipelinePut", PIPELINED, () -> pipeline.put(key(), value())));
-      // The first round warms up the compiler of the JVM, and the nodes. In the others the series
-      // take
-      // turns, so that what else the machine does falls on all of them.
+      // The first round warms up the JIT compiler and the nodes. Later rounds alternate between the
+      // series so that background load affects them all equally.
       for (int round = 0; round <= ROUNDS; round++) {
         for (Series series : all) {
           series.run(seconds / ROUNDS, round > 0);
@@ -158,7 +157,7 @@ public final class Bench {
     return items.get(ThreadLocalRandom.current().nextInt(items.size()));
   }
 
-  /** Operations of one kind, over all rounds. */
+  /** The measurements of one kind of operation across all rounds. */
   private static final class Series {
     private final String name;
     private final int inFlight;
@@ -216,7 +215,7 @@ public final class Bench {
 
     @Override
     public void onCompleted() {
-      // The answer has completed the future.
+      // The response has already completed the future.
     }
   }
 }

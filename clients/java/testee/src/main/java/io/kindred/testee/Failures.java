@@ -5,7 +5,7 @@ import io.kindred.client.ConflictException;
 import io.kindred.client.KindredException;
 import io.kindred.client.ReplicaFailure;
 
-/** Writes errors of the client as JSON. */
+/** Converts client errors to JSON. */
 final class Failures {
 
   private Failures() {}
@@ -14,7 +14,7 @@ final class Failures {
     JsonObject json = new JsonObject();
     json.addProperty("code", error.code().name());
     json.addProperty("message", error.getMessage());
-    // The suite has no reason where there is no detail.
+    // The suite expects no reason if there is no error detail.
     json.addProperty("reason", error.detail().isPresent() ? error.reason().name() : "");
     json.addProperty("outcome", error.outcome().name());
     json.addProperty("safeToRetry", error.safeToRetry());
@@ -43,7 +43,7 @@ final class Failures {
     return json;
   }
 
-  /** What the client found wrong itself, by the exception that Java has for that. */
+  /** Converts an error from the client's own argument validation. */
   static JsonObject refused(IllegalArgumentException error) {
     JsonObject json = plain("INVALID_ARGUMENT", error.getMessage());
     json.addProperty("outcome", "NOT_APPLIED");

@@ -18,12 +18,12 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Function;
 import java.util.function.Supplier;
 
-/** Scans and watches that the runner has begun, and takes from as it likes. */
+/** The open scans and watches, which the runner consumes on demand. */
 final class Iterations {
 
   private final Map<String, Iteration<?>> iterations = new ConcurrentHashMap<>();
 
-  /** One of them, and all that it has given so far. */
+  /** One scan or watch, and the items that it has produced so far. */
   private record Iteration<T>(
       Iterator<T> items,
       Function<T, JsonObject> json,

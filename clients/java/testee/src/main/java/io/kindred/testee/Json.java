@@ -12,7 +12,7 @@ import java.util.Optional;
 import java.util.function.Function;
 import java.util.stream.StreamSupport;
 
-/** How the protocol of the conformance suite writes things in JSON. */
+/** JSON helpers for the conformance protocol. */
 final class Json {
 
   private Json() {}
@@ -49,7 +49,7 @@ final class Json {
     return new JsonPrimitive(Base64.getEncoder().encodeToString(bytes));
   }
 
-  /** 64-bit numbers are decimal strings. */
+  /** Encodes a 64-bit number as a decimal string. */
   static JsonPrimitive number(long number) {
     return new JsonPrimitive(Long.toString(number));
   }

@@ -10,7 +10,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
 
-/** The locks of a run, by the names that the runner gives them. */
+/** The held locks, by the names that the runner assigns. */
 final class Locks {
 
   private final Map<String, HeldLock> locks = new ConcurrentHashMap<>();
@@ -35,7 +35,7 @@ final class Locks {
     switch (op) {
       case "unlock" -> lock.close();
       case "held" -> json.addProperty("held", lock.isHeld());
-      // Answers when the holder is told that the lock is lost.
+      // Blocks until the holder is notified that the lock is lost.
       case "lost" -> lock.lost().join();
       default -> throw new UnsupportedOperationException("unknown op " + op);
     }

@@ -18,10 +18,10 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentMap;
 
-/** Changes and reads values that merge by themselves. */
+/** Reads and updates CRDTs. */
 final class Merges {
 
-  /** By client and key: the counter in the store knows them. */
+  /** Exact counters by client and key. They are reused because the server tracks each instance. */
   private static final ConcurrentMap<List<Object>, Counter> EXACT = new ConcurrentHashMap<>();
 
   private Merges() {}

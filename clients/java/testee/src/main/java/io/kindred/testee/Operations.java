@@ -34,7 +34,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 
-/** Carries out requests with the client, as an application would. */
+/** Executes requests with the client, as an application would. */
 final class Operations {
 
   private final Map<String, KindredClient> clients = new ConcurrentHashMap<>();
@@ -136,7 +136,7 @@ final class Operations {
     return new JsonObject();
   }
 
-  /** For nodes that ask for TLS, the variables name the files of the client. */
+  /** Enables TLS if the environment variables name certificate files. */
   private static void secure(KindredClientBuilder builder) {
     String authority = System.getenv("KINDRED_CA");
     if (authority == null) {
@@ -155,7 +155,7 @@ final class Operations {
   private KindredClient client(JsonObject request) {
     KindredClient client = clients.get(Json.text(request, "client"));
     if (client == null) {
-      throw new UnsupportedOperationException("no client " + Json.text(request, "client"));
+      throw new UnsupportedOperationException("unknown client " + Json.text(request, "client"));
     }
     return client;
   }

@@ -21,7 +21,7 @@ import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.function.Function;
 
-/** Writes answers of the client as JSON. */
+/** Converts client results to JSON. */
 final class Results {
 
   private Results() {}

@@ -20,13 +20,13 @@ import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 
 /**
- * The program that the conformance suite drives: reads requests from stdin, one JSON object a line,
- * and answers on stdout. Each request runs on a thread of its own through the blocking client, so
- * that cancelling one is interrupting its thread.
+ * The program that the conformance suite drives. It reads one JSON request per line from stdin and
+ * writes responses to stdout. Each request uses the blocking client on its own thread, so canceling
+ * a request interrupts that thread.
  */
 public final class Testee {
 
-  /** What others refer to is there before the next request is read. */
+  /** Operations that must finish before the next request is read, because it may depend on them. */
   private static final Set<String> IN_ORDER = Set.of("hello", "connect", "session", "pipeline");
 
   private final Gson gson = new GsonBuilder().disableHtmlEscaping().create();
@@ -41,10 +41,10 @@ public final class Testee {
   }
 
   /**
-   * Serves stdin until it ends.
+   * Serves requests until stdin is closed.
    *
-   * @param arguments none
-   * @throws IOException if stdin breaks
+   * @param arguments unused
+   * @throws IOException if stdin can't be read
    */
   public static void main(String[] arguments) throws IOException {
     Testee testee = new Testee(new PrintStream(System.out, false, StandardCharsets.UTF_8));
@@ -72,7 +72,7 @@ public final class Testee {
       request = JsonParser.parseString(line).getAsJsonObject();
       id = request.get("id").getAsLong();
     } catch (JsonParseException | IllegalStateException | NullPointerException e) {
-      answer(id, "error", Failures.malformed("no request: " + e.getMessage()));
+      answer(id, "error", Failures.malformed("invalid request: " + e.getMessage()));
       return;
     }
     if ("cancel".equals(Json.text(request, "op"))) {
@@ -107,7 +107,7 @@ public final class Testee {
     } catch (KindredException e) {
       answer(id, "error", Failures.error(e));
     } catch (IllegalArgumentException e) {
-      // The client refuses what cannot be, before anything is sent.
+      // The client rejected an invalid argument before sending anything.
       answer(id, "error", Failures.refused(e));
     } catch (UnsupportedOperationException | IllegalStateException | NullPointerException e) {
       e.printStackTrace();
