@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks for many keys.
+ * A request to read multiple keys.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.BatchGetRequest}
@@ -59,7 +59,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Key> keys_;
   /**
    * <pre>
-   * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -70,7 +71,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -82,7 +84,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -93,7 +96,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -104,7 +108,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -119,7 +124,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ReadOptions options_;
   /**
    * <pre>
-   * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+   * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -131,7 +136,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+   * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -143,7 +148,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+   * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -339,7 +344,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks for many keys.
+   * A request to read multiple keys.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.BatchGetRequest}
@@ -566,7 +571,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -580,7 +586,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -594,7 +601,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -608,7 +616,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -627,7 +636,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -645,7 +655,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -663,7 +674,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -682,7 +694,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -700,7 +713,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -718,7 +732,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -737,7 +752,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -754,7 +770,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -771,7 +788,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -782,7 +800,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -796,7 +815,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -811,7 +831,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -822,7 +843,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -834,7 +856,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -863,7 +886,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ReadOptions, io.kindred.v1.ReadOptions.Builder, io.kindred.v1.ReadOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+     * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -874,7 +897,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+     * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -889,7 +912,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+     * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -907,7 +930,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+     * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -925,7 +948,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+     * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -950,7 +973,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+     * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -967,7 +990,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+     * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -979,7 +1002,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+     * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -994,7 +1017,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+     * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>

@@ -12,7 +12,8 @@ public interface BatchGetRequestOrBuilder extends
 
   /**
    * <pre>
-   * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -21,7 +22,8 @@ public interface BatchGetRequestOrBuilder extends
       getKeysList();
   /**
    * <pre>
-   * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -29,7 +31,8 @@ public interface BatchGetRequestOrBuilder extends
   io.kindred.v1.Key getKeys(int index);
   /**
    * <pre>
-   * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -37,7 +40,8 @@ public interface BatchGetRequestOrBuilder extends
   int getKeysCount();
   /**
    * <pre>
-   * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -46,7 +50,8 @@ public interface BatchGetRequestOrBuilder extends
       getKeysOrBuilderList();
   /**
    * <pre>
-   * Which keys: 1 to 1,000. The same key may be named twice. More: INVALID_ARGUMENT + TOO_LARGE.
+   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -56,7 +61,7 @@ public interface BatchGetRequestOrBuilder extends
 
   /**
    * <pre>
-   * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+   * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -65,7 +70,7 @@ public interface BatchGetRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+   * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -74,7 +79,7 @@ public interface BatchGetRequestOrBuilder extends
   io.kindred.v1.ReadOptions getOptions();
   /**
    * <pre>
-   * How to read, for every key. `min_context` belongs to one key and is not allowed here.
+   * The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The result for one key.
+ * The result for one key of a batch.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.BatchGetResponse}
@@ -57,7 +57,7 @@ private static final long serialVersionUID = 0L;
   private int index_ = 0;
   /**
    * <pre>
-   * Which key: its position in BatchGetRequest.keys, from 0.
+   * The zero-based position of the key in `BatchGetRequest.keys`.
    * </pre>
    *
    * <code>uint32 index = 1 [json_name = "index"];</code>
@@ -72,7 +72,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ItemStatus status_;
   /**
    * <pre>
-   * Why this item failed. Unset: OK.
+   * The error for this item. It is unset if the item succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -84,7 +84,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why this item failed. Unset: OK.
+   * The error for this item. It is unset if the item succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -96,7 +96,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why this item failed. Unset: OK.
+   * The error for this item. It is unset if the item succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -110,7 +110,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.GetResponse result_;
   /**
    * <pre>
-   * The answer. Unset if the item failed.
+   * The state of the key. It is unset if the item failed.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -122,7 +122,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer. Unset if the item failed.
+   * The state of the key. It is unset if the item failed.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -134,7 +134,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer. Unset if the item failed.
+   * The state of the key. It is unset if the item failed.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -339,7 +339,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The result for one key.
+   * The result for one key of a batch.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.BatchGetResponse}
@@ -529,7 +529,7 @@ private static final long serialVersionUID = 0L;
     private int index_ ;
     /**
      * <pre>
-     * Which key: its position in BatchGetRequest.keys, from 0.
+     * The zero-based position of the key in `BatchGetRequest.keys`.
      * </pre>
      *
      * <code>uint32 index = 1 [json_name = "index"];</code>
@@ -541,7 +541,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key: its position in BatchGetRequest.keys, from 0.
+     * The zero-based position of the key in `BatchGetRequest.keys`.
      * </pre>
      *
      * <code>uint32 index = 1 [json_name = "index"];</code>
@@ -557,7 +557,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key: its position in BatchGetRequest.keys, from 0.
+     * The zero-based position of the key in `BatchGetRequest.keys`.
      * </pre>
      *
      * <code>uint32 index = 1 [json_name = "index"];</code>
@@ -575,7 +575,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ItemStatus, io.kindred.v1.ItemStatus.Builder, io.kindred.v1.ItemStatusOrBuilder> statusBuilder_;
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -586,7 +586,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -601,7 +601,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -619,7 +619,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -637,7 +637,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -662,7 +662,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -679,7 +679,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -691,7 +691,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -706,7 +706,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -730,7 +730,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.GetResponse, io.kindred.v1.GetResponse.Builder, io.kindred.v1.GetResponseOrBuilder> resultBuilder_;
     /**
      * <pre>
-     * The answer. Unset if the item failed.
+     * The state of the key. It is unset if the item failed.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -741,7 +741,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer. Unset if the item failed.
+     * The state of the key. It is unset if the item failed.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -756,7 +756,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer. Unset if the item failed.
+     * The state of the key. It is unset if the item failed.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -774,7 +774,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer. Unset if the item failed.
+     * The state of the key. It is unset if the item failed.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -792,7 +792,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer. Unset if the item failed.
+     * The state of the key. It is unset if the item failed.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -817,7 +817,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer. Unset if the item failed.
+     * The state of the key. It is unset if the item failed.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -834,7 +834,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer. Unset if the item failed.
+     * The state of the key. It is unset if the item failed.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -846,7 +846,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer. Unset if the item failed.
+     * The state of the key. It is unset if the item failed.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -861,7 +861,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer. Unset if the item failed.
+     * The state of the key. It is unset if the item failed.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>

@@ -12,7 +12,7 @@ public interface BatchGetResponseOrBuilder extends
 
   /**
    * <pre>
-   * Which key: its position in BatchGetRequest.keys, from 0.
+   * The zero-based position of the key in `BatchGetRequest.keys`.
    * </pre>
    *
    * <code>uint32 index = 1 [json_name = "index"];</code>
@@ -22,7 +22,7 @@ public interface BatchGetResponseOrBuilder extends
 
   /**
    * <pre>
-   * Why this item failed. Unset: OK.
+   * The error for this item. It is unset if the item succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -31,7 +31,7 @@ public interface BatchGetResponseOrBuilder extends
   boolean hasStatus();
   /**
    * <pre>
-   * Why this item failed. Unset: OK.
+   * The error for this item. It is unset if the item succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -40,7 +40,7 @@ public interface BatchGetResponseOrBuilder extends
   io.kindred.v1.ItemStatus getStatus();
   /**
    * <pre>
-   * Why this item failed. Unset: OK.
+   * The error for this item. It is unset if the item succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -49,7 +49,7 @@ public interface BatchGetResponseOrBuilder extends
 
   /**
    * <pre>
-   * The answer. Unset if the item failed.
+   * The state of the key. It is unset if the item failed.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -58,7 +58,7 @@ public interface BatchGetResponseOrBuilder extends
   boolean hasResult();
   /**
    * <pre>
-   * The answer. Unset if the item failed.
+   * The state of the key. It is unset if the item failed.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>
@@ -67,7 +67,7 @@ public interface BatchGetResponseOrBuilder extends
   io.kindred.v1.GetResponse getResult();
   /**
    * <pre>
-   * The answer. Unset if the item failed.
+   * The state of the key. It is unset if the item failed.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse result = 3 [json_name = "result"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks for many writes.
+ * A request to write multiple keys.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.BatchWriteRequest}
@@ -59,8 +59,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Mutation> mutations_;
   /**
    * <pre>
-   * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-   * of the same key take effect in no particular order.
+   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -71,8 +71,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-   * of the same key take effect in no particular order.
+   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -84,8 +84,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-   * of the same key take effect in no particular order.
+   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -96,8 +96,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-   * of the same key take effect in no particular order.
+   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -108,8 +108,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-   * of the same key take effect in no particular order.
+   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -124,9 +124,8 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteOptions options_;
   /**
    * <pre>
-   * How to write, for items that have no options of their own. A request_id given here covers the
-   * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-   * batch may be sent again as it was.
+   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -138,9 +137,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to write, for items that have no options of their own. A request_id given here covers the
-   * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-   * batch may be sent again as it was.
+   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -152,9 +150,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to write, for items that have no options of their own. A request_id given here covers the
-   * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-   * batch may be sent again as it was.
+   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -350,7 +347,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks for many writes.
+   * A request to write multiple keys.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.BatchWriteRequest}
@@ -577,8 +574,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -592,8 +589,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -607,8 +604,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -622,8 +619,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -642,8 +639,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -661,8 +658,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -680,8 +677,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -700,8 +697,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -719,8 +716,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -738,8 +735,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -758,8 +755,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -776,8 +773,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -794,8 +791,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -806,8 +803,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -821,8 +818,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -837,8 +834,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -849,8 +846,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -862,8 +859,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-     * of the same key take effect in no particular order.
+     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -892,9 +889,8 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteOptions, io.kindred.v1.WriteOptions.Builder, io.kindred.v1.WriteOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * How to write, for items that have no options of their own. A request_id given here covers the
-     * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-     * batch may be sent again as it was.
+     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -905,9 +901,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write, for items that have no options of their own. A request_id given here covers the
-     * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-     * batch may be sent again as it was.
+     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -922,9 +917,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write, for items that have no options of their own. A request_id given here covers the
-     * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-     * batch may be sent again as it was.
+     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -942,9 +936,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write, for items that have no options of their own. A request_id given here covers the
-     * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-     * batch may be sent again as it was.
+     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -962,9 +955,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write, for items that have no options of their own. A request_id given here covers the
-     * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-     * batch may be sent again as it was.
+     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -989,9 +981,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write, for items that have no options of their own. A request_id given here covers the
-     * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-     * batch may be sent again as it was.
+     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -1008,9 +999,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write, for items that have no options of their own. A request_id given here covers the
-     * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-     * batch may be sent again as it was.
+     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -1022,9 +1012,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write, for items that have no options of their own. A request_id given here covers the
-     * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-     * batch may be sent again as it was.
+     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -1039,9 +1028,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write, for items that have no options of their own. A request_id given here covers the
-     * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-     * batch may be sent again as it was.
+     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>

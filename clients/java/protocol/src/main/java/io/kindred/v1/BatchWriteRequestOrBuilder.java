@@ -12,8 +12,8 @@ public interface BatchWriteRequestOrBuilder extends
 
   /**
    * <pre>
-   * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-   * of the same key take effect in no particular order.
+   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -22,8 +22,8 @@ public interface BatchWriteRequestOrBuilder extends
       getMutationsList();
   /**
    * <pre>
-   * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-   * of the same key take effect in no particular order.
+   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -31,8 +31,8 @@ public interface BatchWriteRequestOrBuilder extends
   io.kindred.v1.Mutation getMutations(int index);
   /**
    * <pre>
-   * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-   * of the same key take effect in no particular order.
+   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -40,8 +40,8 @@ public interface BatchWriteRequestOrBuilder extends
   int getMutationsCount();
   /**
    * <pre>
-   * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-   * of the same key take effect in no particular order.
+   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -50,8 +50,8 @@ public interface BatchWriteRequestOrBuilder extends
       getMutationsOrBuilderList();
   /**
    * <pre>
-   * What to do: 1 to 1,000 items, the message at most 4 MiB. More: INVALID_ARGUMENT + TOO_LARGE. Items
-   * of the same key take effect in no particular order.
+   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
+   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -61,9 +61,8 @@ public interface BatchWriteRequestOrBuilder extends
 
   /**
    * <pre>
-   * How to write, for items that have no options of their own. A request_id given here covers the
-   * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-   * batch may be sent again as it was.
+   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -72,9 +71,8 @@ public interface BatchWriteRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * How to write, for items that have no options of their own. A request_id given here covers the
-   * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-   * batch may be sent again as it was.
+   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -83,9 +81,8 @@ public interface BatchWriteRequestOrBuilder extends
   io.kindred.v1.WriteOptions getOptions();
   /**
    * <pre>
-   * How to write, for items that have no options of their own. A request_id given here covers the
-   * whole batch: each item gets one of its own, derived from it and from the item's index, so the
-   * batch may be sent again as it was.
+   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
+   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The result of one write.
+ * The result of one write in a batch.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.BatchWriteResponse}
@@ -101,7 +101,7 @@ private static final long serialVersionUID = 0L;
   private int index_ = 0;
   /**
    * <pre>
-   * Which mutation: its position in BatchWriteRequest.mutations, from 0.
+   * The zero-based position of the write in `BatchWriteRequest.mutations`.
    * </pre>
    *
    * <code>uint32 index = 1 [json_name = "index"];</code>
@@ -116,7 +116,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ItemStatus status_;
   /**
    * <pre>
-   * Why this item failed. Unset: OK.
+   * The error for this item. It is unset if the item succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -128,7 +128,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why this item failed. Unset: OK.
+   * The error for this item. It is unset if the item succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -140,7 +140,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why this item failed. Unset: OK.
+   * The error for this item. It is unset if the item succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -153,7 +153,7 @@ private static final long serialVersionUID = 0L;
   public static final int PUT_FIELD_NUMBER = 3;
   /**
    * <pre>
-   * The answer to a put.
+   * The result of a put.
    * </pre>
    *
    * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -165,7 +165,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to a put.
+   * The result of a put.
    * </pre>
    *
    * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -180,7 +180,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to a put.
+   * The result of a put.
    * </pre>
    *
    * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -196,7 +196,7 @@ private static final long serialVersionUID = 0L;
   public static final int DELETE_FIELD_NUMBER = 4;
   /**
    * <pre>
-   * The answer to a delete.
+   * The result of a deletion.
    * </pre>
    *
    * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -208,7 +208,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to a delete.
+   * The result of a deletion.
    * </pre>
    *
    * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -223,7 +223,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to a delete.
+   * The result of a deletion.
    * </pre>
    *
    * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -239,7 +239,7 @@ private static final long serialVersionUID = 0L;
   public static final int UPDATE_FIELD_NUMBER = 5;
   /**
    * <pre>
-   * The answer to an update.
+   * The result of an update.
    * </pre>
    *
    * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -251,7 +251,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to an update.
+   * The result of an update.
    * </pre>
    *
    * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -266,7 +266,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to an update.
+   * The result of an update.
    * </pre>
    *
    * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -512,7 +512,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The result of one write.
+   * The result of one write in a batch.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.BatchWriteResponse}
@@ -762,7 +762,7 @@ private static final long serialVersionUID = 0L;
     private int index_ ;
     /**
      * <pre>
-     * Which mutation: its position in BatchWriteRequest.mutations, from 0.
+     * The zero-based position of the write in `BatchWriteRequest.mutations`.
      * </pre>
      *
      * <code>uint32 index = 1 [json_name = "index"];</code>
@@ -774,7 +774,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which mutation: its position in BatchWriteRequest.mutations, from 0.
+     * The zero-based position of the write in `BatchWriteRequest.mutations`.
      * </pre>
      *
      * <code>uint32 index = 1 [json_name = "index"];</code>
@@ -790,7 +790,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which mutation: its position in BatchWriteRequest.mutations, from 0.
+     * The zero-based position of the write in `BatchWriteRequest.mutations`.
      * </pre>
      *
      * <code>uint32 index = 1 [json_name = "index"];</code>
@@ -808,7 +808,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ItemStatus, io.kindred.v1.ItemStatus.Builder, io.kindred.v1.ItemStatusOrBuilder> statusBuilder_;
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -819,7 +819,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -834,7 +834,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -852,7 +852,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -870,7 +870,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -895,7 +895,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -912,7 +912,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -924,7 +924,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -939,7 +939,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why this item failed. Unset: OK.
+     * The error for this item. It is unset if the item succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -962,7 +962,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.PutResponse, io.kindred.v1.PutResponse.Builder, io.kindred.v1.PutResponseOrBuilder> putBuilder_;
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -974,7 +974,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -996,7 +996,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -1014,7 +1014,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -1032,7 +1032,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -1059,7 +1059,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -1082,7 +1082,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -1092,7 +1092,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -1110,7 +1110,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -1138,7 +1138,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.DeleteResponse, io.kindred.v1.DeleteResponse.Builder, io.kindred.v1.DeleteResponseOrBuilder> deleteBuilder_;
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -1150,7 +1150,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -1172,7 +1172,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -1190,7 +1190,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -1208,7 +1208,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -1235,7 +1235,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -1258,7 +1258,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -1268,7 +1268,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -1286,7 +1286,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -1314,7 +1314,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.UpdateResponse, io.kindred.v1.UpdateResponse.Builder, io.kindred.v1.UpdateResponseOrBuilder> updateBuilder_;
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -1326,7 +1326,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -1348,7 +1348,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -1366,7 +1366,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -1384,7 +1384,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -1411,7 +1411,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -1434,7 +1434,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -1444,7 +1444,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -1462,7 +1462,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>

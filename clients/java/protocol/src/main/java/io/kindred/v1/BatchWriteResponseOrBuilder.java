@@ -12,7 +12,7 @@ public interface BatchWriteResponseOrBuilder extends
 
   /**
    * <pre>
-   * Which mutation: its position in BatchWriteRequest.mutations, from 0.
+   * The zero-based position of the write in `BatchWriteRequest.mutations`.
    * </pre>
    *
    * <code>uint32 index = 1 [json_name = "index"];</code>
@@ -22,7 +22,7 @@ public interface BatchWriteResponseOrBuilder extends
 
   /**
    * <pre>
-   * Why this item failed. Unset: OK.
+   * The error for this item. It is unset if the item succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -31,7 +31,7 @@ public interface BatchWriteResponseOrBuilder extends
   boolean hasStatus();
   /**
    * <pre>
-   * Why this item failed. Unset: OK.
+   * The error for this item. It is unset if the item succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -40,7 +40,7 @@ public interface BatchWriteResponseOrBuilder extends
   io.kindred.v1.ItemStatus getStatus();
   /**
    * <pre>
-   * Why this item failed. Unset: OK.
+   * The error for this item. It is unset if the item succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -49,7 +49,7 @@ public interface BatchWriteResponseOrBuilder extends
 
   /**
    * <pre>
-   * The answer to a put.
+   * The result of a put.
    * </pre>
    *
    * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -58,7 +58,7 @@ public interface BatchWriteResponseOrBuilder extends
   boolean hasPut();
   /**
    * <pre>
-   * The answer to a put.
+   * The result of a put.
    * </pre>
    *
    * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -67,7 +67,7 @@ public interface BatchWriteResponseOrBuilder extends
   io.kindred.v1.PutResponse getPut();
   /**
    * <pre>
-   * The answer to a put.
+   * The result of a put.
    * </pre>
    *
    * <code>.kindred.v1.PutResponse put = 3 [json_name = "put"];</code>
@@ -76,7 +76,7 @@ public interface BatchWriteResponseOrBuilder extends
 
   /**
    * <pre>
-   * The answer to a delete.
+   * The result of a deletion.
    * </pre>
    *
    * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -85,7 +85,7 @@ public interface BatchWriteResponseOrBuilder extends
   boolean hasDelete();
   /**
    * <pre>
-   * The answer to a delete.
+   * The result of a deletion.
    * </pre>
    *
    * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -94,7 +94,7 @@ public interface BatchWriteResponseOrBuilder extends
   io.kindred.v1.DeleteResponse getDelete();
   /**
    * <pre>
-   * The answer to a delete.
+   * The result of a deletion.
    * </pre>
    *
    * <code>.kindred.v1.DeleteResponse delete = 4 [json_name = "delete"];</code>
@@ -103,7 +103,7 @@ public interface BatchWriteResponseOrBuilder extends
 
   /**
    * <pre>
-   * The answer to an update.
+   * The result of an update.
    * </pre>
    *
    * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -112,7 +112,7 @@ public interface BatchWriteResponseOrBuilder extends
   boolean hasUpdate();
   /**
    * <pre>
-   * The answer to an update.
+   * The result of an update.
    * </pre>
    *
    * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>
@@ -121,7 +121,7 @@ public interface BatchWriteResponseOrBuilder extends
   io.kindred.v1.UpdateResponse getUpdate();
   /**
    * <pre>
-   * The answer to an update.
+   * The result of an update.
    * </pre>
    *
    * <code>.kindred.v1.UpdateResponse update = 5 [json_name = "update"];</code>

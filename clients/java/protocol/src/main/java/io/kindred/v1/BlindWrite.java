@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What a write without a context does to what the key already holds.
+ * How a write without a context treats the versions that the key already has.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.BlindWrite}
@@ -17,7 +17,7 @@ public enum BlindWrite
     implements com.google.protobuf.ProtocolMessageEnum {
   /**
    * <pre>
-   * The default of the bucket: Bucket.default_blind_write.
+   * Uses `Bucket.default_blind_write`.
    * </pre>
    *
    * <code>BLIND_WRITE_UNSPECIFIED = 0;</code>
@@ -25,8 +25,8 @@ public enum BlindWrite
   BLIND_WRITE_UNSPECIFIED(0),
   /**
    * <pre>
-   * Supersede what the coordinating replica holds, without a round trip to the others. Two puts one
-   * after the other leave one value; writes that truly raced leave both.
+   * Replaces the versions on the coordinating replica, without reading from the other replicas first. Two sequential
+   * puts leave one value, and two concurrent puts leave both.
    * </pre>
    *
    * <code>BLIND_WRITE_OVERWRITE = 1;</code>
@@ -34,7 +34,7 @@ public enum BlindWrite
   BLIND_WRITE_OVERWRITE(1),
   /**
    * <pre>
-   * Keep everything, add one version.
+   * Keeps all existing versions and adds the new one as a sibling.
    * </pre>
    *
    * <code>BLIND_WRITE_ADD_SIBLING = 2;</code>
@@ -42,9 +42,8 @@ public enum BlindWrite
   BLIND_WRITE_ADD_SIBLING(2),
   /**
    * <pre>
-   * Refuse with FAILED_PRECONDITION + KEY_EXISTS if the coordinating replica holds a live value,
-   * with the context in ErrorDetail.context. Writes that race may still both pass and become
-   * siblings.
+   * Fails with `FAILED_PRECONDITION` (`KEY_EXISTS`) if the coordinating replica has a live value, and returns the
+   * context in `ErrorDetail.context`. Concurrent writes can still both succeed and become siblings.
    * </pre>
    *
    * <code>BLIND_WRITE_REJECT = 3;</code>
@@ -64,7 +63,7 @@ public enum BlindWrite
   }
   /**
    * <pre>
-   * The default of the bucket: Bucket.default_blind_write.
+   * Uses `Bucket.default_blind_write`.
    * </pre>
    *
    * <code>BLIND_WRITE_UNSPECIFIED = 0;</code>
@@ -72,8 +71,8 @@ public enum BlindWrite
   public static final int BLIND_WRITE_UNSPECIFIED_VALUE = 0;
   /**
    * <pre>
-   * Supersede what the coordinating replica holds, without a round trip to the others. Two puts one
-   * after the other leave one value; writes that truly raced leave both.
+   * Replaces the versions on the coordinating replica, without reading from the other replicas first. Two sequential
+   * puts leave one value, and two concurrent puts leave both.
    * </pre>
    *
    * <code>BLIND_WRITE_OVERWRITE = 1;</code>
@@ -81,7 +80,7 @@ public enum BlindWrite
   public static final int BLIND_WRITE_OVERWRITE_VALUE = 1;
   /**
    * <pre>
-   * Keep everything, add one version.
+   * Keeps all existing versions and adds the new one as a sibling.
    * </pre>
    *
    * <code>BLIND_WRITE_ADD_SIBLING = 2;</code>
@@ -89,9 +88,8 @@ public enum BlindWrite
   public static final int BLIND_WRITE_ADD_SIBLING_VALUE = 2;
   /**
    * <pre>
-   * Refuse with FAILED_PRECONDITION + KEY_EXISTS if the coordinating replica holds a live value,
-   * with the context in ErrorDetail.context. Writes that race may still both pass and become
-   * siblings.
+   * Fails with `FAILED_PRECONDITION` (`KEY_EXISTS`) if the coordinating replica has a live value, and returns the
+   * context in `ErrorDetail.context`. Concurrent writes can still both succeed and become siblings.
    * </pre>
    *
    * <code>BLIND_WRITE_REJECT = 3;</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * How the keys of one bucket are kept. All values are the effective ones, defaults filled in.
+ * The effective settings of a bucket, with defaults filled in.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Bucket}
@@ -65,7 +65,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object name_ = "";
   /**
    * <pre>
-   * 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`.
    * </pre>
    *
    * <code>string name = 1 [json_name = "name"];</code>
@@ -86,7 +86,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`.
    * </pre>
    *
    * <code>string name = 1 [json_name = "name"];</code>
@@ -111,8 +111,7 @@ private static final long serialVersionUID = 0L;
   private int replication_ = 0;
   /**
    * <pre>
-   * N: how many replicas each key has; at least 1, at most the number of nodes. Default: 3, or the
-   * number of nodes if there are fewer.
+   * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer.
    * </pre>
    *
    * <code>uint32 replication = 2 [json_name = "replication"];</code>
@@ -127,7 +126,7 @@ private static final long serialVersionUID = 0L;
   private int defaultRead_ = 0;
   /**
    * <pre>
-   * The level of reads that name none. Default: QUORUM.
+   * The consistency level of reads that don't specify one. Default: `QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel default_read = 4 [json_name = "defaultRead"];</code>
@@ -138,7 +137,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The level of reads that name none. Default: QUORUM.
+   * The consistency level of reads that don't specify one. Default: `QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel default_read = 4 [json_name = "defaultRead"];</code>
@@ -153,7 +152,7 @@ private static final long serialVersionUID = 0L;
   private int defaultWrite_ = 0;
   /**
    * <pre>
-   * The level of writes that name none. Default: QUORUM.
+   * The consistency level of writes that don't specify one. Default: `QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel default_write = 5 [json_name = "defaultWrite"];</code>
@@ -164,7 +163,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The level of writes that name none. Default: QUORUM.
+   * The consistency level of writes that don't specify one. Default: `QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel default_write = 5 [json_name = "defaultWrite"];</code>
@@ -179,7 +178,8 @@ private static final long serialVersionUID = 0L;
   private int defaultHandoff_ = 0;
   /**
    * <pre>
-   * Whether writes that do not say count nodes that stand in for replicas. Default: STRICT.
+   * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+   * `HANDOFF_STRICT`.
    * </pre>
    *
    * <code>.kindred.v1.Handoff default_handoff = 6 [json_name = "defaultHandoff"];</code>
@@ -190,7 +190,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Whether writes that do not say count nodes that stand in for replicas. Default: STRICT.
+   * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+   * `HANDOFF_STRICT`.
    * </pre>
    *
    * <code>.kindred.v1.Handoff default_handoff = 6 [json_name = "defaultHandoff"];</code>
@@ -205,7 +206,7 @@ private static final long serialVersionUID = 0L;
   private int defaultDurability_ = 0;
   /**
    * <pre>
-   * The durability of writes that name none. Default: SYNC_QUORUM.
+   * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -216,7 +217,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The durability of writes that name none. Default: SYNC_QUORUM.
+   * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -231,7 +232,7 @@ private static final long serialVersionUID = 0L;
   private int conflictPolicy_ = 0;
   /**
    * <pre>
-   * What becomes of versions that raced. Default: SIBLINGS.
+   * How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`.
    * </pre>
    *
    * <code>.kindred.v1.ConflictPolicy conflict_policy = 8 [json_name = "conflictPolicy"];</code>
@@ -242,7 +243,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What becomes of versions that raced. Default: SIBLINGS.
+   * How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`.
    * </pre>
    *
    * <code>.kindred.v1.ConflictPolicy conflict_policy = 8 [json_name = "conflictPolicy"];</code>
@@ -257,7 +258,7 @@ private static final long serialVersionUID = 0L;
   private int defaultBlindWrite_ = 0;
   /**
    * <pre>
-   * What writes without a context do. Default: OVERWRITE.
+   * How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite default_blind_write = 11 [json_name = "defaultBlindWrite"];</code>
@@ -268,7 +269,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What writes without a context do. Default: OVERWRITE.
+   * How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite default_blind_write = 11 [json_name = "defaultBlindWrite"];</code>
@@ -283,7 +284,7 @@ private static final long serialVersionUID = 0L;
   private int warnSiblings_ = 0;
   /**
    * <pre>
-   * From this many siblings of one key on the node warns. Default: 25.
+   * The number of siblings of one key at which the node starts to warn. Default: 25.
    * </pre>
    *
    * <code>uint32 warn_siblings = 12 [json_name = "warnSiblings"];</code>
@@ -298,8 +299,8 @@ private static final long serialVersionUID = 0L;
   private int maxSiblings_ = 0;
   /**
    * <pre>
-   * A client write that would leave more siblings than this is refused with TOO_MANY_SIBLINGS;
-   * repair, and the write that resolves, never are. Default: 100.
+   * The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
+   * limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
    * </pre>
    *
    * <code>uint32 max_siblings = 13 [json_name = "maxSiblings"];</code>
@@ -314,7 +315,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Duration defaultTtl_;
   /**
    * <pre>
-   * How long values live whose write does not say. Unset (default): for ever.
+   * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
    * </pre>
    *
    * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -326,7 +327,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long values live whose write does not say. Unset (default): for ever.
+   * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
    * </pre>
    *
    * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -338,7 +339,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long values live whose write does not say. Unset (default): for ever.
+   * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
    * </pre>
    *
    * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -352,7 +353,7 @@ private static final long serialVersionUID = 0L;
   private long maxValueBytes_ = 0L;
   /**
    * <pre>
-   * The longest Value.data, in bytes; at most 1,048,576 (1 MiB), which is the default.
+   * The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting.
    * </pre>
    *
    * <code>uint64 max_value_bytes = 17 [json_name = "maxValueBytes"];</code>
@@ -646,7 +647,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How the keys of one bucket are kept. All values are the effective ones, defaults filled in.
+   * The effective settings of a bucket, with defaults filled in.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Bucket}
@@ -936,7 +937,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object name_ = "";
     /**
      * <pre>
-     * 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`.
      * </pre>
      *
      * <code>string name = 1 [json_name = "name"];</code>
@@ -956,7 +957,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`.
      * </pre>
      *
      * <code>string name = 1 [json_name = "name"];</code>
@@ -977,7 +978,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`.
      * </pre>
      *
      * <code>string name = 1 [json_name = "name"];</code>
@@ -994,7 +995,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`.
      * </pre>
      *
      * <code>string name = 1 [json_name = "name"];</code>
@@ -1008,7 +1009,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`.
      * </pre>
      *
      * <code>string name = 1 [json_name = "name"];</code>
@@ -1028,8 +1029,7 @@ private static final long serialVersionUID = 0L;
     private int replication_ ;
     /**
      * <pre>
-     * N: how many replicas each key has; at least 1, at most the number of nodes. Default: 3, or the
-     * number of nodes if there are fewer.
+     * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer.
      * </pre>
      *
      * <code>uint32 replication = 2 [json_name = "replication"];</code>
@@ -1041,8 +1041,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * N: how many replicas each key has; at least 1, at most the number of nodes. Default: 3, or the
-     * number of nodes if there are fewer.
+     * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer.
      * </pre>
      *
      * <code>uint32 replication = 2 [json_name = "replication"];</code>
@@ -1058,8 +1057,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * N: how many replicas each key has; at least 1, at most the number of nodes. Default: 3, or the
-     * number of nodes if there are fewer.
+     * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer.
      * </pre>
      *
      * <code>uint32 replication = 2 [json_name = "replication"];</code>
@@ -1075,7 +1073,7 @@ private static final long serialVersionUID = 0L;
     private int defaultRead_ = 0;
     /**
      * <pre>
-     * The level of reads that name none. Default: QUORUM.
+     * The consistency level of reads that don't specify one. Default: `QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel default_read = 4 [json_name = "defaultRead"];</code>
@@ -1086,7 +1084,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level of reads that name none. Default: QUORUM.
+     * The consistency level of reads that don't specify one. Default: `QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel default_read = 4 [json_name = "defaultRead"];</code>
@@ -1101,7 +1099,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level of reads that name none. Default: QUORUM.
+     * The consistency level of reads that don't specify one. Default: `QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel default_read = 4 [json_name = "defaultRead"];</code>
@@ -1114,7 +1112,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level of reads that name none. Default: QUORUM.
+     * The consistency level of reads that don't specify one. Default: `QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel default_read = 4 [json_name = "defaultRead"];</code>
@@ -1131,7 +1129,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level of reads that name none. Default: QUORUM.
+     * The consistency level of reads that don't specify one. Default: `QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel default_read = 4 [json_name = "defaultRead"];</code>
@@ -1147,7 +1145,7 @@ private static final long serialVersionUID = 0L;
     private int defaultWrite_ = 0;
     /**
      * <pre>
-     * The level of writes that name none. Default: QUORUM.
+     * The consistency level of writes that don't specify one. Default: `QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel default_write = 5 [json_name = "defaultWrite"];</code>
@@ -1158,7 +1156,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level of writes that name none. Default: QUORUM.
+     * The consistency level of writes that don't specify one. Default: `QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel default_write = 5 [json_name = "defaultWrite"];</code>
@@ -1173,7 +1171,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level of writes that name none. Default: QUORUM.
+     * The consistency level of writes that don't specify one. Default: `QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel default_write = 5 [json_name = "defaultWrite"];</code>
@@ -1186,7 +1184,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level of writes that name none. Default: QUORUM.
+     * The consistency level of writes that don't specify one. Default: `QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel default_write = 5 [json_name = "defaultWrite"];</code>
@@ -1203,7 +1201,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level of writes that name none. Default: QUORUM.
+     * The consistency level of writes that don't specify one. Default: `QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel default_write = 5 [json_name = "defaultWrite"];</code>
@@ -1219,7 +1217,8 @@ private static final long serialVersionUID = 0L;
     private int defaultHandoff_ = 0;
     /**
      * <pre>
-     * Whether writes that do not say count nodes that stand in for replicas. Default: STRICT.
+     * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+     * `HANDOFF_STRICT`.
      * </pre>
      *
      * <code>.kindred.v1.Handoff default_handoff = 6 [json_name = "defaultHandoff"];</code>
@@ -1230,7 +1229,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether writes that do not say count nodes that stand in for replicas. Default: STRICT.
+     * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+     * `HANDOFF_STRICT`.
      * </pre>
      *
      * <code>.kindred.v1.Handoff default_handoff = 6 [json_name = "defaultHandoff"];</code>
@@ -1245,7 +1245,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether writes that do not say count nodes that stand in for replicas. Default: STRICT.
+     * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+     * `HANDOFF_STRICT`.
      * </pre>
      *
      * <code>.kindred.v1.Handoff default_handoff = 6 [json_name = "defaultHandoff"];</code>
@@ -1258,7 +1259,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether writes that do not say count nodes that stand in for replicas. Default: STRICT.
+     * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+     * `HANDOFF_STRICT`.
      * </pre>
      *
      * <code>.kindred.v1.Handoff default_handoff = 6 [json_name = "defaultHandoff"];</code>
@@ -1275,7 +1277,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether writes that do not say count nodes that stand in for replicas. Default: STRICT.
+     * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+     * `HANDOFF_STRICT`.
      * </pre>
      *
      * <code>.kindred.v1.Handoff default_handoff = 6 [json_name = "defaultHandoff"];</code>
@@ -1291,7 +1294,7 @@ private static final long serialVersionUID = 0L;
     private int defaultDurability_ = 0;
     /**
      * <pre>
-     * The durability of writes that name none. Default: SYNC_QUORUM.
+     * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -1302,7 +1305,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The durability of writes that name none. Default: SYNC_QUORUM.
+     * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -1317,7 +1320,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The durability of writes that name none. Default: SYNC_QUORUM.
+     * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -1330,7 +1333,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The durability of writes that name none. Default: SYNC_QUORUM.
+     * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -1347,7 +1350,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The durability of writes that name none. Default: SYNC_QUORUM.
+     * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -1363,7 +1366,7 @@ private static final long serialVersionUID = 0L;
     private int conflictPolicy_ = 0;
     /**
      * <pre>
-     * What becomes of versions that raced. Default: SIBLINGS.
+     * How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`.
      * </pre>
      *
      * <code>.kindred.v1.ConflictPolicy conflict_policy = 8 [json_name = "conflictPolicy"];</code>
@@ -1374,7 +1377,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What becomes of versions that raced. Default: SIBLINGS.
+     * How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`.
      * </pre>
      *
      * <code>.kindred.v1.ConflictPolicy conflict_policy = 8 [json_name = "conflictPolicy"];</code>
@@ -1389,7 +1392,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What becomes of versions that raced. Default: SIBLINGS.
+     * How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`.
      * </pre>
      *
      * <code>.kindred.v1.ConflictPolicy conflict_policy = 8 [json_name = "conflictPolicy"];</code>
@@ -1402,7 +1405,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What becomes of versions that raced. Default: SIBLINGS.
+     * How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`.
      * </pre>
      *
      * <code>.kindred.v1.ConflictPolicy conflict_policy = 8 [json_name = "conflictPolicy"];</code>
@@ -1419,7 +1422,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What becomes of versions that raced. Default: SIBLINGS.
+     * How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`.
      * </pre>
      *
      * <code>.kindred.v1.ConflictPolicy conflict_policy = 8 [json_name = "conflictPolicy"];</code>
@@ -1435,7 +1438,7 @@ private static final long serialVersionUID = 0L;
     private int defaultBlindWrite_ = 0;
     /**
      * <pre>
-     * What writes without a context do. Default: OVERWRITE.
+     * How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite default_blind_write = 11 [json_name = "defaultBlindWrite"];</code>
@@ -1446,7 +1449,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What writes without a context do. Default: OVERWRITE.
+     * How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite default_blind_write = 11 [json_name = "defaultBlindWrite"];</code>
@@ -1461,7 +1464,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What writes without a context do. Default: OVERWRITE.
+     * How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite default_blind_write = 11 [json_name = "defaultBlindWrite"];</code>
@@ -1474,7 +1477,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What writes without a context do. Default: OVERWRITE.
+     * How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite default_blind_write = 11 [json_name = "defaultBlindWrite"];</code>
@@ -1491,7 +1494,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What writes without a context do. Default: OVERWRITE.
+     * How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite default_blind_write = 11 [json_name = "defaultBlindWrite"];</code>
@@ -1507,7 +1510,7 @@ private static final long serialVersionUID = 0L;
     private int warnSiblings_ ;
     /**
      * <pre>
-     * From this many siblings of one key on the node warns. Default: 25.
+     * The number of siblings of one key at which the node starts to warn. Default: 25.
      * </pre>
      *
      * <code>uint32 warn_siblings = 12 [json_name = "warnSiblings"];</code>
@@ -1519,7 +1522,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * From this many siblings of one key on the node warns. Default: 25.
+     * The number of siblings of one key at which the node starts to warn. Default: 25.
      * </pre>
      *
      * <code>uint32 warn_siblings = 12 [json_name = "warnSiblings"];</code>
@@ -1535,7 +1538,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * From this many siblings of one key on the node warns. Default: 25.
+     * The number of siblings of one key at which the node starts to warn. Default: 25.
      * </pre>
      *
      * <code>uint32 warn_siblings = 12 [json_name = "warnSiblings"];</code>
@@ -1551,8 +1554,8 @@ private static final long serialVersionUID = 0L;
     private int maxSiblings_ ;
     /**
      * <pre>
-     * A client write that would leave more siblings than this is refused with TOO_MANY_SIBLINGS;
-     * repair, and the write that resolves, never are. Default: 100.
+     * The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
+     * limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
      * </pre>
      *
      * <code>uint32 max_siblings = 13 [json_name = "maxSiblings"];</code>
@@ -1564,8 +1567,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A client write that would leave more siblings than this is refused with TOO_MANY_SIBLINGS;
-     * repair, and the write that resolves, never are. Default: 100.
+     * The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
+     * limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
      * </pre>
      *
      * <code>uint32 max_siblings = 13 [json_name = "maxSiblings"];</code>
@@ -1581,8 +1584,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A client write that would leave more siblings than this is refused with TOO_MANY_SIBLINGS;
-     * repair, and the write that resolves, never are. Default: 100.
+     * The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
+     * limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
      * </pre>
      *
      * <code>uint32 max_siblings = 13 [json_name = "maxSiblings"];</code>
@@ -1600,7 +1603,7 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> defaultTtlBuilder_;
     /**
      * <pre>
-     * How long values live whose write does not say. Unset (default): for ever.
+     * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
      * </pre>
      *
      * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -1611,7 +1614,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long values live whose write does not say. Unset (default): for ever.
+     * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
      * </pre>
      *
      * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -1626,7 +1629,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long values live whose write does not say. Unset (default): for ever.
+     * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
      * </pre>
      *
      * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -1644,7 +1647,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long values live whose write does not say. Unset (default): for ever.
+     * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
      * </pre>
      *
      * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -1662,7 +1665,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long values live whose write does not say. Unset (default): for ever.
+     * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
      * </pre>
      *
      * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -1687,7 +1690,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long values live whose write does not say. Unset (default): for ever.
+     * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
      * </pre>
      *
      * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -1704,7 +1707,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long values live whose write does not say. Unset (default): for ever.
+     * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
      * </pre>
      *
      * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -1716,7 +1719,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long values live whose write does not say. Unset (default): for ever.
+     * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
      * </pre>
      *
      * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -1731,7 +1734,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long values live whose write does not say. Unset (default): for ever.
+     * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
      * </pre>
      *
      * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -1753,7 +1756,7 @@ private static final long serialVersionUID = 0L;
     private long maxValueBytes_ ;
     /**
      * <pre>
-     * The longest Value.data, in bytes; at most 1,048,576 (1 MiB), which is the default.
+     * The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting.
      * </pre>
      *
      * <code>uint64 max_value_bytes = 17 [json_name = "maxValueBytes"];</code>
@@ -1765,7 +1768,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The longest Value.data, in bytes; at most 1,048,576 (1 MiB), which is the default.
+     * The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting.
      * </pre>
      *
      * <code>uint64 max_value_bytes = 17 [json_name = "maxValueBytes"];</code>
@@ -1781,7 +1784,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The longest Value.data, in bytes; at most 1,048,576 (1 MiB), which is the default.
+     * The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting.
      * </pre>
      *
      * <code>uint64 max_value_bytes = 17 [json_name = "maxValueBytes"];</code>

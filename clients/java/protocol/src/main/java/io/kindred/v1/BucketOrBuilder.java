@@ -12,7 +12,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`.
    * </pre>
    *
    * <code>string name = 1 [json_name = "name"];</code>
@@ -21,7 +21,7 @@ public interface BucketOrBuilder extends
   java.lang.String getName();
   /**
    * <pre>
-   * 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`.
    * </pre>
    *
    * <code>string name = 1 [json_name = "name"];</code>
@@ -32,8 +32,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * N: how many replicas each key has; at least 1, at most the number of nodes. Default: 3, or the
-   * number of nodes if there are fewer.
+   * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer.
    * </pre>
    *
    * <code>uint32 replication = 2 [json_name = "replication"];</code>
@@ -43,7 +42,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * The level of reads that name none. Default: QUORUM.
+   * The consistency level of reads that don't specify one. Default: `QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel default_read = 4 [json_name = "defaultRead"];</code>
@@ -52,7 +51,7 @@ public interface BucketOrBuilder extends
   int getDefaultReadValue();
   /**
    * <pre>
-   * The level of reads that name none. Default: QUORUM.
+   * The consistency level of reads that don't specify one. Default: `QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel default_read = 4 [json_name = "defaultRead"];</code>
@@ -62,7 +61,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * The level of writes that name none. Default: QUORUM.
+   * The consistency level of writes that don't specify one. Default: `QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel default_write = 5 [json_name = "defaultWrite"];</code>
@@ -71,7 +70,7 @@ public interface BucketOrBuilder extends
   int getDefaultWriteValue();
   /**
    * <pre>
-   * The level of writes that name none. Default: QUORUM.
+   * The consistency level of writes that don't specify one. Default: `QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel default_write = 5 [json_name = "defaultWrite"];</code>
@@ -81,7 +80,8 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * Whether writes that do not say count nodes that stand in for replicas. Default: STRICT.
+   * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+   * `HANDOFF_STRICT`.
    * </pre>
    *
    * <code>.kindred.v1.Handoff default_handoff = 6 [json_name = "defaultHandoff"];</code>
@@ -90,7 +90,8 @@ public interface BucketOrBuilder extends
   int getDefaultHandoffValue();
   /**
    * <pre>
-   * Whether writes that do not say count nodes that stand in for replicas. Default: STRICT.
+   * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+   * `HANDOFF_STRICT`.
    * </pre>
    *
    * <code>.kindred.v1.Handoff default_handoff = 6 [json_name = "defaultHandoff"];</code>
@@ -100,7 +101,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * The durability of writes that name none. Default: SYNC_QUORUM.
+   * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -109,7 +110,7 @@ public interface BucketOrBuilder extends
   int getDefaultDurabilityValue();
   /**
    * <pre>
-   * The durability of writes that name none. Default: SYNC_QUORUM.
+   * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -119,7 +120,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * What becomes of versions that raced. Default: SIBLINGS.
+   * How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`.
    * </pre>
    *
    * <code>.kindred.v1.ConflictPolicy conflict_policy = 8 [json_name = "conflictPolicy"];</code>
@@ -128,7 +129,7 @@ public interface BucketOrBuilder extends
   int getConflictPolicyValue();
   /**
    * <pre>
-   * What becomes of versions that raced. Default: SIBLINGS.
+   * How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`.
    * </pre>
    *
    * <code>.kindred.v1.ConflictPolicy conflict_policy = 8 [json_name = "conflictPolicy"];</code>
@@ -138,7 +139,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * What writes without a context do. Default: OVERWRITE.
+   * How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite default_blind_write = 11 [json_name = "defaultBlindWrite"];</code>
@@ -147,7 +148,7 @@ public interface BucketOrBuilder extends
   int getDefaultBlindWriteValue();
   /**
    * <pre>
-   * What writes without a context do. Default: OVERWRITE.
+   * How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite default_blind_write = 11 [json_name = "defaultBlindWrite"];</code>
@@ -157,7 +158,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * From this many siblings of one key on the node warns. Default: 25.
+   * The number of siblings of one key at which the node starts to warn. Default: 25.
    * </pre>
    *
    * <code>uint32 warn_siblings = 12 [json_name = "warnSiblings"];</code>
@@ -167,8 +168,8 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * A client write that would leave more siblings than this is refused with TOO_MANY_SIBLINGS;
-   * repair, and the write that resolves, never are. Default: 100.
+   * The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
+   * limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
    * </pre>
    *
    * <code>uint32 max_siblings = 13 [json_name = "maxSiblings"];</code>
@@ -178,7 +179,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * How long values live whose write does not say. Unset (default): for ever.
+   * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
    * </pre>
    *
    * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -187,7 +188,7 @@ public interface BucketOrBuilder extends
   boolean hasDefaultTtl();
   /**
    * <pre>
-   * How long values live whose write does not say. Unset (default): for ever.
+   * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
    * </pre>
    *
    * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -196,7 +197,7 @@ public interface BucketOrBuilder extends
   com.google.protobuf.Duration getDefaultTtl();
   /**
    * <pre>
-   * How long values live whose write does not say. Unset (default): for ever.
+   * The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
    * </pre>
    *
    * <code>.google.protobuf.Duration default_ttl = 14 [json_name = "defaultTtl"];</code>
@@ -205,7 +206,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * The longest Value.data, in bytes; at most 1,048,576 (1 MiB), which is the default.
+   * The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting.
    * </pre>
    *
    * <code>uint64 max_value_bytes = 17 [json_name = "maxValueBytes"];</code>

@@ -4,7 +4,7 @@ import static io.grpc.MethodDescriptor.generateFullMethodName;
 
 /**
  * <pre>
- * Shows the buckets of the cluster. They come from its configuration, so this service only reads.
+ * Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
  * </pre>
  */
 @io.grpc.stub.annotations.GrpcGenerated
@@ -138,14 +138,14 @@ public final class BucketServiceGrpc {
 
   /**
    * <pre>
-   * Shows the buckets of the cluster. They come from its configuration, so this service only reads.
+   * Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
    * </pre>
    */
   public interface AsyncService {
 
     /**
      * <pre>
-     * Shows one bucket. A name that the configuration lacks: NOT_FOUND + BUCKET_UNKNOWN.
+     * Returns one bucket. If the bucket doesn't exist, the call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`).
      * </pre>
      */
     default void getBucket(io.kindred.v1.GetBucketRequest request,
@@ -155,7 +155,7 @@ public final class BucketServiceGrpc {
 
     /**
      * <pre>
-     * Shows all buckets, sorted by name, page by page.
+     * Returns one page of the buckets, sorted by name.
      * </pre>
      */
     default void listBuckets(io.kindred.v1.ListBucketsRequest request,
@@ -167,7 +167,7 @@ public final class BucketServiceGrpc {
   /**
    * Base class for the server implementation of the service BucketService.
    * <pre>
-   * Shows the buckets of the cluster. They come from its configuration, so this service only reads.
+   * Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
    * </pre>
    */
   public static abstract class BucketServiceImplBase
@@ -181,7 +181,7 @@ public final class BucketServiceGrpc {
   /**
    * A stub to allow clients to do asynchronous rpc calls to service BucketService.
    * <pre>
-   * Shows the buckets of the cluster. They come from its configuration, so this service only reads.
+   * Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
    * </pre>
    */
   public static final class BucketServiceStub
@@ -199,7 +199,7 @@ public final class BucketServiceGrpc {
 
     /**
      * <pre>
-     * Shows one bucket. A name that the configuration lacks: NOT_FOUND + BUCKET_UNKNOWN.
+     * Returns one bucket. If the bucket doesn't exist, the call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`).
      * </pre>
      */
     public void getBucket(io.kindred.v1.GetBucketRequest request,
@@ -210,7 +210,7 @@ public final class BucketServiceGrpc {
 
     /**
      * <pre>
-     * Shows all buckets, sorted by name, page by page.
+     * Returns one page of the buckets, sorted by name.
      * </pre>
      */
     public void listBuckets(io.kindred.v1.ListBucketsRequest request,
@@ -223,7 +223,7 @@ public final class BucketServiceGrpc {
   /**
    * A stub to allow clients to do synchronous rpc calls to service BucketService.
    * <pre>
-   * Shows the buckets of the cluster. They come from its configuration, so this service only reads.
+   * Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
    * </pre>
    */
   public static final class BucketServiceBlockingV2Stub
@@ -241,7 +241,7 @@ public final class BucketServiceGrpc {
 
     /**
      * <pre>
-     * Shows one bucket. A name that the configuration lacks: NOT_FOUND + BUCKET_UNKNOWN.
+     * Returns one bucket. If the bucket doesn't exist, the call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`).
      * </pre>
      */
     public io.kindred.v1.GetBucketResponse getBucket(io.kindred.v1.GetBucketRequest request) throws io.grpc.StatusException {
@@ -251,7 +251,7 @@ public final class BucketServiceGrpc {
 
     /**
      * <pre>
-     * Shows all buckets, sorted by name, page by page.
+     * Returns one page of the buckets, sorted by name.
      * </pre>
      */
     public io.kindred.v1.ListBucketsResponse listBuckets(io.kindred.v1.ListBucketsRequest request) throws io.grpc.StatusException {
@@ -263,7 +263,7 @@ public final class BucketServiceGrpc {
   /**
    * A stub to allow clients to do limited synchronous rpc calls to service BucketService.
    * <pre>
-   * Shows the buckets of the cluster. They come from its configuration, so this service only reads.
+   * Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
    * </pre>
    */
   public static final class BucketServiceBlockingStub
@@ -281,7 +281,7 @@ public final class BucketServiceGrpc {
 
     /**
      * <pre>
-     * Shows one bucket. A name that the configuration lacks: NOT_FOUND + BUCKET_UNKNOWN.
+     * Returns one bucket. If the bucket doesn't exist, the call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`).
      * </pre>
      */
     public io.kindred.v1.GetBucketResponse getBucket(io.kindred.v1.GetBucketRequest request) {
@@ -291,7 +291,7 @@ public final class BucketServiceGrpc {
 
     /**
      * <pre>
-     * Shows all buckets, sorted by name, page by page.
+     * Returns one page of the buckets, sorted by name.
      * </pre>
      */
     public io.kindred.v1.ListBucketsResponse listBuckets(io.kindred.v1.ListBucketsRequest request) {
@@ -303,7 +303,7 @@ public final class BucketServiceGrpc {
   /**
    * A stub to allow clients to do ListenableFuture-style rpc calls to service BucketService.
    * <pre>
-   * Shows the buckets of the cluster. They come from its configuration, so this service only reads.
+   * Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
    * </pre>
    */
   public static final class BucketServiceFutureStub
@@ -321,7 +321,7 @@ public final class BucketServiceGrpc {
 
     /**
      * <pre>
-     * Shows one bucket. A name that the configuration lacks: NOT_FOUND + BUCKET_UNKNOWN.
+     * Returns one bucket. If the bucket doesn't exist, the call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`).
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.GetBucketResponse> getBucket(
@@ -332,7 +332,7 @@ public final class BucketServiceGrpc {
 
     /**
      * <pre>
-     * Shows all buckets, sorted by name, page by page.
+     * Returns one page of the buckets, sorted by name.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.ListBucketsResponse> listBuckets(

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks to stop an operation.
+ * A request to cancel an operation.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.CancelOperationRequest}
@@ -58,7 +58,8 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object id_ = "";
   /**
    * <pre>
-   * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. One that has ended stays as it is.
+   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
+   * has already ended has no effect.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -79,7 +80,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. One that has ended stays as it is.
+   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
+   * has already ended has no effect.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -262,7 +264,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks to stop an operation.
+   * A request to cancel an operation.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.CancelOperationRequest}
@@ -403,7 +405,8 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object id_ = "";
     /**
      * <pre>
-     * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. One that has ended stays as it is.
+     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
+     * has already ended has no effect.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -423,7 +426,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. One that has ended stays as it is.
+     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
+     * has already ended has no effect.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -444,7 +448,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. One that has ended stays as it is.
+     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
+     * has already ended has no effect.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -461,7 +466,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. One that has ended stays as it is.
+     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
+     * has already ended has no effect.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -475,7 +481,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. One that has ended stays as it is.
+     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
+     * has already ended has no effect.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>

@@ -12,7 +12,8 @@ public interface CancelOperationRequestOrBuilder extends
 
   /**
    * <pre>
-   * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. One that has ended stays as it is.
+   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
+   * has already ended has no effect.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -21,7 +22,8 @@ public interface CancelOperationRequestOrBuilder extends
   java.lang.String getId();
   /**
    * <pre>
-   * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN. One that has ended stays as it is.
+   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
+   * has already ended has no effect.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>

@@ -12,7 +12,7 @@ public interface CancelOperationResponseOrBuilder extends
 
   /**
    * <pre>
-   * The operation.
+   * The current state of the operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -21,7 +21,7 @@ public interface CancelOperationResponseOrBuilder extends
   boolean hasOperation();
   /**
    * <pre>
-   * The operation.
+   * The current state of the operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -30,7 +30,7 @@ public interface CancelOperationResponseOrBuilder extends
   io.kindred.v1.LongRunning getOperation();
   /**
    * <pre>
-   * The operation.
+   * The current state of the operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>

@@ -7,7 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * One change. Its type belongs to the field's name: `count` and `assign` under one name are two fields.
+ * One change to a CRDT. A field is identified by its name and its type, so `count` and `assign` with the same path
+ * change two separate fields.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Change}
@@ -118,7 +119,8 @@ private static final long serialVersionUID = 0L;
       com.google.protobuf.LazyStringArrayList.emptyList();
   /**
    * <pre>
-   * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+   * each. Default: empty, which changes the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -130,7 +132,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+   * each. Default: empty, which changes the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -141,7 +144,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+   * each. Default: empty, which changes the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -153,7 +157,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+   * each. Default: empty, which changes the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -168,7 +173,7 @@ private static final long serialVersionUID = 0L;
   public static final int COUNT_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * Add this to a counter; less than zero subtracts.
+   * Adds this amount to a counter. A negative amount subtracts.
    * </pre>
    *
    * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -180,7 +185,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Add this to a counter; less than zero subtracts.
+   * Adds this amount to a counter. A negative amount subtracts.
    * </pre>
    *
    * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -197,7 +202,7 @@ private static final long serialVersionUID = 0L;
   public static final int COUNT_UP_FIELD_NUMBER = 3;
   /**
    * <pre>
-   * Add this to a counter that only counts up.
+   * Adds this amount to a grow-only counter.
    * </pre>
    *
    * <code>uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -209,7 +214,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Add this to a counter that only counts up.
+   * Adds this amount to a grow-only counter.
    * </pre>
    *
    * <code>uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -226,7 +231,7 @@ private static final long serialVersionUID = 0L;
   public static final int AT_LEAST_FIELD_NUMBER = 4;
   /**
    * <pre>
-   * Raise a maximum to this, if it is smaller.
+   * Raises a maximum to this number if it is currently smaller.
    * </pre>
    *
    * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -238,7 +243,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Raise a maximum to this, if it is smaller.
+   * Raises a maximum to this number if it is currently smaller.
    * </pre>
    *
    * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -255,7 +260,7 @@ private static final long serialVersionUID = 0L;
   public static final int AT_MOST_FIELD_NUMBER = 5;
   /**
    * <pre>
-   * Lower a minimum to this, if it is larger.
+   * Lowers a minimum to this number if it is currently larger.
    * </pre>
    *
    * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -267,7 +272,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Lower a minimum to this, if it is larger.
+   * Lowers a minimum to this number if it is currently larger.
    * </pre>
    *
    * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -284,7 +289,7 @@ private static final long serialVersionUID = 0L;
   public static final int FLAG_FIELD_NUMBER = 6;
   /**
    * <pre>
-   * Enable a flag, or disable it. Enabling wins over a disabling that had not seen it.
+   * Enables or disables a flag. If both happen concurrently, the flag is enabled.
    * </pre>
    *
    * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -296,7 +301,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Enable a flag, or disable it. Enabling wins over a disabling that had not seen it.
+   * Enables or disables a flag. If both happen concurrently, the flag is enabled.
    * </pre>
    *
    * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -313,7 +318,7 @@ private static final long serialVersionUID = 0L;
   public static final int ASSIGN_FIELD_NUMBER = 7;
   /**
    * <pre>
-   * Assign a value to a register. The latest one stays.
+   * Assigns a value to a register. The latest assignment wins.
    * </pre>
    *
    * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -325,7 +330,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Assign a value to a register. The latest one stays.
+   * Assigns a value to a register. The latest assignment wins.
    * </pre>
    *
    * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -340,7 +345,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Assign a value to a register. The latest one stays.
+   * Assigns a value to a register. The latest assignment wins.
    * </pre>
    *
    * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -356,7 +361,7 @@ private static final long serialVersionUID = 0L;
   public static final int SET_FIELD_NUMBER = 9;
   /**
    * <pre>
-   * Change a set. Adding a member wins over a removal that had not seen it.
+   * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
    * </pre>
    *
    * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -368,7 +373,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Change a set. Adding a member wins over a removal that had not seen it.
+   * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
    * </pre>
    *
    * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -383,7 +388,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Change a set. Adding a member wins over a removal that had not seen it.
+   * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
    * </pre>
    *
    * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -399,7 +404,7 @@ private static final long serialVersionUID = 0L;
   public static final int ONCE_SET_FIELD_NUMBER = 11;
   /**
    * <pre>
-   * Change a set to which a removed member never returns.
+   * Adds or removes members of a set in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -411,7 +416,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Change a set to which a removed member never returns.
+   * Adds or removes members of a set in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -426,7 +431,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Change a set to which a removed member never returns.
+   * Adds or removes members of a set in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -442,7 +447,8 @@ private static final long serialVersionUID = 0L;
   public static final int REMOVE_FIELD_NUMBER = 12;
   /**
    * <pre>
-   * Remove everything under `path`, which is required here. Must be true. A change wins over a removal that had not seen it.
+   * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
+   * Must be true if set.
    * </pre>
    *
    * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -454,7 +460,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Remove everything under `path`, which is required here. Must be true. A change wins over a removal that had not seen it.
+   * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
+   * Must be true if set.
    * </pre>
    *
    * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -471,7 +478,8 @@ private static final long serialVersionUID = 0L;
   public static final int RUNNING_TOTAL_FIELD_NUMBER = 13;
   /**
    * <pre>
-   * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+   * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+   * counted twice. It is available only in linearizable buckets.
    * </pre>
    *
    * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -483,7 +491,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+   * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+   * counted twice. It is available only in linearizable buckets.
    * </pre>
    *
    * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -498,7 +507,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+   * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+   * counted twice. It is available only in linearizable buckets.
    * </pre>
    *
    * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -857,7 +867,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One change. Its type belongs to the field's name: `count` and `assign` under one name are two fields.
+   * One change to a CRDT. A field is identified by its name and its type, so `count` and `assign` with the same path
+   * change two separate fields.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Change}
@@ -1166,7 +1177,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+     * each. Default: empty, which changes the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1179,7 +1191,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+     * each. Default: empty, which changes the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1190,7 +1203,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+     * each. Default: empty, which changes the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1202,7 +1216,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+     * each. Default: empty, which changes the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1215,7 +1230,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+     * each. Default: empty, which changes the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1234,7 +1250,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+     * each. Default: empty, which changes the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1252,7 +1269,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+     * each. Default: empty, which changes the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1270,7 +1288,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+     * each. Default: empty, which changes the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1285,7 +1304,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+     * each. Default: empty, which changes the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1305,7 +1325,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Add this to a counter; less than zero subtracts.
+     * Adds this amount to a counter. A negative amount subtracts.
      * </pre>
      *
      * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -1316,7 +1336,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add this to a counter; less than zero subtracts.
+     * Adds this amount to a counter. A negative amount subtracts.
      * </pre>
      *
      * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -1330,7 +1350,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add this to a counter; less than zero subtracts.
+     * Adds this amount to a counter. A negative amount subtracts.
      * </pre>
      *
      * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -1346,7 +1366,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add this to a counter; less than zero subtracts.
+     * Adds this amount to a counter. A negative amount subtracts.
      * </pre>
      *
      * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -1363,7 +1383,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Add this to a counter that only counts up.
+     * Adds this amount to a grow-only counter.
      * </pre>
      *
      * <code>uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -1374,7 +1394,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add this to a counter that only counts up.
+     * Adds this amount to a grow-only counter.
      * </pre>
      *
      * <code>uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -1388,7 +1408,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add this to a counter that only counts up.
+     * Adds this amount to a grow-only counter.
      * </pre>
      *
      * <code>uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -1404,7 +1424,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add this to a counter that only counts up.
+     * Adds this amount to a grow-only counter.
      * </pre>
      *
      * <code>uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -1421,7 +1441,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Raise a maximum to this, if it is smaller.
+     * Raises a maximum to this number if it is currently smaller.
      * </pre>
      *
      * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -1432,7 +1452,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Raise a maximum to this, if it is smaller.
+     * Raises a maximum to this number if it is currently smaller.
      * </pre>
      *
      * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -1446,7 +1466,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Raise a maximum to this, if it is smaller.
+     * Raises a maximum to this number if it is currently smaller.
      * </pre>
      *
      * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -1462,7 +1482,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Raise a maximum to this, if it is smaller.
+     * Raises a maximum to this number if it is currently smaller.
      * </pre>
      *
      * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -1479,7 +1499,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Lower a minimum to this, if it is larger.
+     * Lowers a minimum to this number if it is currently larger.
      * </pre>
      *
      * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -1490,7 +1510,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Lower a minimum to this, if it is larger.
+     * Lowers a minimum to this number if it is currently larger.
      * </pre>
      *
      * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -1504,7 +1524,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Lower a minimum to this, if it is larger.
+     * Lowers a minimum to this number if it is currently larger.
      * </pre>
      *
      * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -1520,7 +1540,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Lower a minimum to this, if it is larger.
+     * Lowers a minimum to this number if it is currently larger.
      * </pre>
      *
      * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -1537,7 +1557,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Enable a flag, or disable it. Enabling wins over a disabling that had not seen it.
+     * Enables or disables a flag. If both happen concurrently, the flag is enabled.
      * </pre>
      *
      * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -1548,7 +1568,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Enable a flag, or disable it. Enabling wins over a disabling that had not seen it.
+     * Enables or disables a flag. If both happen concurrently, the flag is enabled.
      * </pre>
      *
      * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -1562,7 +1582,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Enable a flag, or disable it. Enabling wins over a disabling that had not seen it.
+     * Enables or disables a flag. If both happen concurrently, the flag is enabled.
      * </pre>
      *
      * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -1578,7 +1598,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Enable a flag, or disable it. Enabling wins over a disabling that had not seen it.
+     * Enables or disables a flag. If both happen concurrently, the flag is enabled.
      * </pre>
      *
      * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -1597,7 +1617,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Value, io.kindred.v1.Value.Builder, io.kindred.v1.ValueOrBuilder> assignBuilder_;
     /**
      * <pre>
-     * Assign a value to a register. The latest one stays.
+     * Assigns a value to a register. The latest assignment wins.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1609,7 +1629,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Assign a value to a register. The latest one stays.
+     * Assigns a value to a register. The latest assignment wins.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1631,7 +1651,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Assign a value to a register. The latest one stays.
+     * Assigns a value to a register. The latest assignment wins.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1649,7 +1669,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Assign a value to a register. The latest one stays.
+     * Assigns a value to a register. The latest assignment wins.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1667,7 +1687,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Assign a value to a register. The latest one stays.
+     * Assigns a value to a register. The latest assignment wins.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1694,7 +1714,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Assign a value to a register. The latest one stays.
+     * Assigns a value to a register. The latest assignment wins.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1717,7 +1737,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Assign a value to a register. The latest one stays.
+     * Assigns a value to a register. The latest assignment wins.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1727,7 +1747,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Assign a value to a register. The latest one stays.
+     * Assigns a value to a register. The latest assignment wins.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1745,7 +1765,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Assign a value to a register. The latest one stays.
+     * Assigns a value to a register. The latest assignment wins.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1773,7 +1793,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.SetChange, io.kindred.v1.SetChange.Builder, io.kindred.v1.SetChangeOrBuilder> setBuilder_;
     /**
      * <pre>
-     * Change a set. Adding a member wins over a removal that had not seen it.
+     * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
      * </pre>
      *
      * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -1785,7 +1805,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set. Adding a member wins over a removal that had not seen it.
+     * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
      * </pre>
      *
      * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -1807,7 +1827,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set. Adding a member wins over a removal that had not seen it.
+     * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
      * </pre>
      *
      * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -1825,7 +1845,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set. Adding a member wins over a removal that had not seen it.
+     * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
      * </pre>
      *
      * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -1843,7 +1863,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set. Adding a member wins over a removal that had not seen it.
+     * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
      * </pre>
      *
      * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -1870,7 +1890,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set. Adding a member wins over a removal that had not seen it.
+     * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
      * </pre>
      *
      * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -1893,7 +1913,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set. Adding a member wins over a removal that had not seen it.
+     * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
      * </pre>
      *
      * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -1903,7 +1923,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set. Adding a member wins over a removal that had not seen it.
+     * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
      * </pre>
      *
      * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -1921,7 +1941,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set. Adding a member wins over a removal that had not seen it.
+     * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
      * </pre>
      *
      * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -1949,7 +1969,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.SetChange, io.kindred.v1.SetChange.Builder, io.kindred.v1.SetChangeOrBuilder> onceSetBuilder_;
     /**
      * <pre>
-     * Change a set to which a removed member never returns.
+     * Adds or removes members of a set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -1961,7 +1981,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set to which a removed member never returns.
+     * Adds or removes members of a set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -1983,7 +2003,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set to which a removed member never returns.
+     * Adds or removes members of a set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2001,7 +2021,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set to which a removed member never returns.
+     * Adds or removes members of a set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2019,7 +2039,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set to which a removed member never returns.
+     * Adds or removes members of a set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2046,7 +2066,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set to which a removed member never returns.
+     * Adds or removes members of a set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2069,7 +2089,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set to which a removed member never returns.
+     * Adds or removes members of a set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2079,7 +2099,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set to which a removed member never returns.
+     * Adds or removes members of a set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2097,7 +2117,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a set to which a removed member never returns.
+     * Adds or removes members of a set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2123,7 +2143,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Remove everything under `path`, which is required here. Must be true. A change wins over a removal that had not seen it.
+     * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
+     * Must be true if set.
      * </pre>
      *
      * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -2134,7 +2155,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Remove everything under `path`, which is required here. Must be true. A change wins over a removal that had not seen it.
+     * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
+     * Must be true if set.
      * </pre>
      *
      * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -2148,7 +2170,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Remove everything under `path`, which is required here. Must be true. A change wins over a removal that had not seen it.
+     * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
+     * Must be true if set.
      * </pre>
      *
      * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -2164,7 +2187,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Remove everything under `path`, which is required here. Must be true. A change wins over a removal that had not seen it.
+     * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
+     * Must be true if set.
      * </pre>
      *
      * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -2183,7 +2207,8 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.RunningTotal, io.kindred.v1.RunningTotal.Builder, io.kindred.v1.RunningTotalOrBuilder> runningTotalBuilder_;
     /**
      * <pre>
-     * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+     * counted twice. It is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2195,7 +2220,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+     * counted twice. It is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2217,7 +2243,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+     * counted twice. It is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2235,7 +2262,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+     * counted twice. It is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2253,7 +2281,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+     * counted twice. It is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2280,7 +2309,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+     * counted twice. It is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2303,7 +2333,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+     * counted twice. It is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2313,7 +2344,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+     * counted twice. It is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2331,7 +2363,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+     * counted twice. It is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>

@@ -12,7 +12,8 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+   * each. Default: empty, which changes the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -22,7 +23,8 @@ public interface ChangeOrBuilder extends
       getPathList();
   /**
    * <pre>
-   * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+   * each. Default: empty, which changes the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -31,7 +33,8 @@ public interface ChangeOrBuilder extends
   int getPathCount();
   /**
    * <pre>
-   * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+   * each. Default: empty, which changes the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -41,7 +44,8 @@ public interface ChangeOrBuilder extends
   java.lang.String getPath(int index);
   /**
    * <pre>
-   * The field to change, from the outermost name to the innermost: up to 8 names of 1 to 255 bytes. Default: the key's own value.
+   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
+   * each. Default: empty, which changes the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -53,7 +57,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Add this to a counter; less than zero subtracts.
+   * Adds this amount to a counter. A negative amount subtracts.
    * </pre>
    *
    * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -62,7 +66,7 @@ public interface ChangeOrBuilder extends
   boolean hasCount();
   /**
    * <pre>
-   * Add this to a counter; less than zero subtracts.
+   * Adds this amount to a counter. A negative amount subtracts.
    * </pre>
    *
    * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -72,7 +76,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Add this to a counter that only counts up.
+   * Adds this amount to a grow-only counter.
    * </pre>
    *
    * <code>uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -81,7 +85,7 @@ public interface ChangeOrBuilder extends
   boolean hasCountUp();
   /**
    * <pre>
-   * Add this to a counter that only counts up.
+   * Adds this amount to a grow-only counter.
    * </pre>
    *
    * <code>uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -91,7 +95,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Raise a maximum to this, if it is smaller.
+   * Raises a maximum to this number if it is currently smaller.
    * </pre>
    *
    * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -100,7 +104,7 @@ public interface ChangeOrBuilder extends
   boolean hasAtLeast();
   /**
    * <pre>
-   * Raise a maximum to this, if it is smaller.
+   * Raises a maximum to this number if it is currently smaller.
    * </pre>
    *
    * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -110,7 +114,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Lower a minimum to this, if it is larger.
+   * Lowers a minimum to this number if it is currently larger.
    * </pre>
    *
    * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -119,7 +123,7 @@ public interface ChangeOrBuilder extends
   boolean hasAtMost();
   /**
    * <pre>
-   * Lower a minimum to this, if it is larger.
+   * Lowers a minimum to this number if it is currently larger.
    * </pre>
    *
    * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -129,7 +133,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Enable a flag, or disable it. Enabling wins over a disabling that had not seen it.
+   * Enables or disables a flag. If both happen concurrently, the flag is enabled.
    * </pre>
    *
    * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -138,7 +142,7 @@ public interface ChangeOrBuilder extends
   boolean hasFlag();
   /**
    * <pre>
-   * Enable a flag, or disable it. Enabling wins over a disabling that had not seen it.
+   * Enables or disables a flag. If both happen concurrently, the flag is enabled.
    * </pre>
    *
    * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -148,7 +152,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Assign a value to a register. The latest one stays.
+   * Assigns a value to a register. The latest assignment wins.
    * </pre>
    *
    * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -157,7 +161,7 @@ public interface ChangeOrBuilder extends
   boolean hasAssign();
   /**
    * <pre>
-   * Assign a value to a register. The latest one stays.
+   * Assigns a value to a register. The latest assignment wins.
    * </pre>
    *
    * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -166,7 +170,7 @@ public interface ChangeOrBuilder extends
   io.kindred.v1.Value getAssign();
   /**
    * <pre>
-   * Assign a value to a register. The latest one stays.
+   * Assigns a value to a register. The latest assignment wins.
    * </pre>
    *
    * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -175,7 +179,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Change a set. Adding a member wins over a removal that had not seen it.
+   * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
    * </pre>
    *
    * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -184,7 +188,7 @@ public interface ChangeOrBuilder extends
   boolean hasSet();
   /**
    * <pre>
-   * Change a set. Adding a member wins over a removal that had not seen it.
+   * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
    * </pre>
    *
    * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -193,7 +197,7 @@ public interface ChangeOrBuilder extends
   io.kindred.v1.SetChange getSet();
   /**
    * <pre>
-   * Change a set. Adding a member wins over a removal that had not seen it.
+   * Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set.
    * </pre>
    *
    * <code>.kindred.v1.SetChange set = 9 [json_name = "set"];</code>
@@ -202,7 +206,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Change a set to which a removed member never returns.
+   * Adds or removes members of a set in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -211,7 +215,7 @@ public interface ChangeOrBuilder extends
   boolean hasOnceSet();
   /**
    * <pre>
-   * Change a set to which a removed member never returns.
+   * Adds or removes members of a set in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -220,7 +224,7 @@ public interface ChangeOrBuilder extends
   io.kindred.v1.SetChange getOnceSet();
   /**
    * <pre>
-   * Change a set to which a removed member never returns.
+   * Adds or removes members of a set in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -229,7 +233,8 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Remove everything under `path`, which is required here. Must be true. A change wins over a removal that had not seen it.
+   * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
+   * Must be true if set.
    * </pre>
    *
    * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -238,7 +243,8 @@ public interface ChangeOrBuilder extends
   boolean hasRemove();
   /**
    * <pre>
-   * Remove everything under `path`, which is required here. Must be true. A change wins over a removal that had not seen it.
+   * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
+   * Must be true if set.
    * </pre>
    *
    * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -248,7 +254,8 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+   * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+   * counted twice. It is available only in linearizable buckets.
    * </pre>
    *
    * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -257,7 +264,8 @@ public interface ChangeOrBuilder extends
   boolean hasRunningTotal();
   /**
    * <pre>
-   * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+   * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+   * counted twice. It is available only in linearizable buckets.
    * </pre>
    *
    * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -266,7 +274,8 @@ public interface ChangeOrBuilder extends
   io.kindred.v1.RunningTotal getRunningTotal();
   /**
    * <pre>
-   * Add to the counter `count` what this client has not added yet, and never twice. Only in linearizable buckets.
+   * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
+   * counted twice. It is available only in linearizable buckets.
    * </pre>
    *
    * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>

@@ -7,7 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What must be true for a write to happen: the key is looked at and written in one moment. Only in linearizable buckets.
+ * A test that must be true for a write to be applied. Kindred checks the condition and writes the key atomically.
+ * Conditions are available only in linearizable buckets.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Condition}
@@ -101,7 +102,7 @@ private static final long serialVersionUID = 0L;
   public static final int ABSENT_FIELD_NUMBER = 1;
   /**
    * <pre>
-   * The key was never written, or was deleted, or has expired. Must be true.
+   * Requires that the key was never written, was deleted or has expired. Must be true if set.
    * </pre>
    *
    * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -113,7 +114,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key was never written, or was deleted, or has expired. Must be true.
+   * Requires that the key was never written, was deleted or has expired. Must be true if set.
    * </pre>
    *
    * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -130,7 +131,7 @@ private static final long serialVersionUID = 0L;
   public static final int PRESENT_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * The key has a value. Must be true.
+   * Requires that the key has a value. Must be true if set.
    * </pre>
    *
    * <code>bool present = 2 [json_name = "present"];</code>
@@ -142,7 +143,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key has a value. Must be true.
+   * Requires that the key has a value. Must be true if set.
    * </pre>
    *
    * <code>bool present = 2 [json_name = "present"];</code>
@@ -159,8 +160,9 @@ private static final long serialVersionUID = 0L;
   public static final int REVISION_FIELD_NUMBER = 3;
   /**
    * <pre>
-   * The key was not written since the answer that had this revision. 0: it was never written. A revision from an answer about an absent
-   * key may be refused although nobody wrote, once old deletions have been forgotten: use `absent` there.
+   * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
+   * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
+   * garbage-collected, the revision of an absent key may not match even though the key was not written.
    * </pre>
    *
    * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -172,8 +174,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key was not written since the answer that had this revision. 0: it was never written. A revision from an answer about an absent
-   * key may be refused although nobody wrote, once old deletions have been forgotten: use `absent` there.
+   * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
+   * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
+   * garbage-collected, the revision of an absent key may not match even though the key was not written.
    * </pre>
    *
    * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -190,7 +193,8 @@ private static final long serialVersionUID = 0L;
   public static final int DATA_FIELD_NUMBER = 4;
   /**
    * <pre>
-   * The key has a value with exactly this Value.data. It may have been another one in between. At most Bucket.max_value_bytes.
+   * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
+   * and then changed back. The limit is `Bucket.max_value_bytes`.
    * </pre>
    *
    * <code>bytes data = 4 [json_name = "data"];</code>
@@ -202,7 +206,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key has a value with exactly this Value.data. It may have been another one in between. At most Bucket.max_value_bytes.
+   * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
+   * and then changed back. The limit is `Bucket.max_value_bytes`.
    * </pre>
    *
    * <code>bytes data = 4 [json_name = "data"];</code>
@@ -448,7 +453,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What must be true for a write to happen: the key is looked at and written in one moment. Only in linearizable buckets.
+   * A test that must be true for a write to be applied. Kindred checks the condition and writes the key atomically.
+   * Conditions are available only in linearizable buckets.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Condition}
@@ -638,7 +644,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The key was never written, or was deleted, or has expired. Must be true.
+     * Requires that the key was never written, was deleted or has expired. Must be true if set.
      * </pre>
      *
      * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -649,7 +655,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was never written, or was deleted, or has expired. Must be true.
+     * Requires that the key was never written, was deleted or has expired. Must be true if set.
      * </pre>
      *
      * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -663,7 +669,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was never written, or was deleted, or has expired. Must be true.
+     * Requires that the key was never written, was deleted or has expired. Must be true if set.
      * </pre>
      *
      * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -679,7 +685,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was never written, or was deleted, or has expired. Must be true.
+     * Requires that the key was never written, was deleted or has expired. Must be true if set.
      * </pre>
      *
      * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -696,7 +702,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The key has a value. Must be true.
+     * Requires that the key has a value. Must be true if set.
      * </pre>
      *
      * <code>bool present = 2 [json_name = "present"];</code>
@@ -707,7 +713,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key has a value. Must be true.
+     * Requires that the key has a value. Must be true if set.
      * </pre>
      *
      * <code>bool present = 2 [json_name = "present"];</code>
@@ -721,7 +727,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key has a value. Must be true.
+     * Requires that the key has a value. Must be true if set.
      * </pre>
      *
      * <code>bool present = 2 [json_name = "present"];</code>
@@ -737,7 +743,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key has a value. Must be true.
+     * Requires that the key has a value. Must be true if set.
      * </pre>
      *
      * <code>bool present = 2 [json_name = "present"];</code>
@@ -754,8 +760,9 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The key was not written since the answer that had this revision. 0: it was never written. A revision from an answer about an absent
-     * key may be refused although nobody wrote, once old deletions have been forgotten: use `absent` there.
+     * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
+     * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
+     * garbage-collected, the revision of an absent key may not match even though the key was not written.
      * </pre>
      *
      * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -766,8 +773,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was not written since the answer that had this revision. 0: it was never written. A revision from an answer about an absent
-     * key may be refused although nobody wrote, once old deletions have been forgotten: use `absent` there.
+     * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
+     * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
+     * garbage-collected, the revision of an absent key may not match even though the key was not written.
      * </pre>
      *
      * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -781,8 +789,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was not written since the answer that had this revision. 0: it was never written. A revision from an answer about an absent
-     * key may be refused although nobody wrote, once old deletions have been forgotten: use `absent` there.
+     * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
+     * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
+     * garbage-collected, the revision of an absent key may not match even though the key was not written.
      * </pre>
      *
      * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -798,8 +807,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was not written since the answer that had this revision. 0: it was never written. A revision from an answer about an absent
-     * key may be refused although nobody wrote, once old deletions have been forgotten: use `absent` there.
+     * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
+     * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
+     * garbage-collected, the revision of an absent key may not match even though the key was not written.
      * </pre>
      *
      * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -816,7 +826,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The key has a value with exactly this Value.data. It may have been another one in between. At most Bucket.max_value_bytes.
+     * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
+     * and then changed back. The limit is `Bucket.max_value_bytes`.
      * </pre>
      *
      * <code>bytes data = 4 [json_name = "data"];</code>
@@ -827,7 +838,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key has a value with exactly this Value.data. It may have been another one in between. At most Bucket.max_value_bytes.
+     * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
+     * and then changed back. The limit is `Bucket.max_value_bytes`.
      * </pre>
      *
      * <code>bytes data = 4 [json_name = "data"];</code>
@@ -841,7 +853,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key has a value with exactly this Value.data. It may have been another one in between. At most Bucket.max_value_bytes.
+     * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
+     * and then changed back. The limit is `Bucket.max_value_bytes`.
      * </pre>
      *
      * <code>bytes data = 4 [json_name = "data"];</code>
@@ -857,7 +870,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key has a value with exactly this Value.data. It may have been another one in between. At most Bucket.max_value_bytes.
+     * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
+     * and then changed back. The limit is `Bucket.max_value_bytes`.
      * </pre>
      *
      * <code>bytes data = 4 [json_name = "data"];</code>

@@ -12,7 +12,7 @@ public interface ConditionOrBuilder extends
 
   /**
    * <pre>
-   * The key was never written, or was deleted, or has expired. Must be true.
+   * Requires that the key was never written, was deleted or has expired. Must be true if set.
    * </pre>
    *
    * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -21,7 +21,7 @@ public interface ConditionOrBuilder extends
   boolean hasAbsent();
   /**
    * <pre>
-   * The key was never written, or was deleted, or has expired. Must be true.
+   * Requires that the key was never written, was deleted or has expired. Must be true if set.
    * </pre>
    *
    * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -31,7 +31,7 @@ public interface ConditionOrBuilder extends
 
   /**
    * <pre>
-   * The key has a value. Must be true.
+   * Requires that the key has a value. Must be true if set.
    * </pre>
    *
    * <code>bool present = 2 [json_name = "present"];</code>
@@ -40,7 +40,7 @@ public interface ConditionOrBuilder extends
   boolean hasPresent();
   /**
    * <pre>
-   * The key has a value. Must be true.
+   * Requires that the key has a value. Must be true if set.
    * </pre>
    *
    * <code>bool present = 2 [json_name = "present"];</code>
@@ -50,8 +50,9 @@ public interface ConditionOrBuilder extends
 
   /**
    * <pre>
-   * The key was not written since the answer that had this revision. 0: it was never written. A revision from an answer about an absent
-   * key may be refused although nobody wrote, once old deletions have been forgotten: use `absent` there.
+   * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
+   * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
+   * garbage-collected, the revision of an absent key may not match even though the key was not written.
    * </pre>
    *
    * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -60,8 +61,9 @@ public interface ConditionOrBuilder extends
   boolean hasRevision();
   /**
    * <pre>
-   * The key was not written since the answer that had this revision. 0: it was never written. A revision from an answer about an absent
-   * key may be refused although nobody wrote, once old deletions have been forgotten: use `absent` there.
+   * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
+   * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
+   * garbage-collected, the revision of an absent key may not match even though the key was not written.
    * </pre>
    *
    * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -71,7 +73,8 @@ public interface ConditionOrBuilder extends
 
   /**
    * <pre>
-   * The key has a value with exactly this Value.data. It may have been another one in between. At most Bucket.max_value_bytes.
+   * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
+   * and then changed back. The limit is `Bucket.max_value_bytes`.
    * </pre>
    *
    * <code>bytes data = 4 [json_name = "data"];</code>
@@ -80,7 +83,8 @@ public interface ConditionOrBuilder extends
   boolean hasData();
   /**
    * <pre>
-   * The key has a value with exactly this Value.data. It may have been another one in between. At most Bucket.max_value_bytes.
+   * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
+   * and then changed back. The limit is `Bucket.max_value_bytes`.
    * </pre>
    *
    * <code>bytes data = 4 [json_name = "data"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What a read does when the key holds several concurrent versions.
+ * What a read returns when the key has siblings.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.ConflictMode}
@@ -17,7 +17,7 @@ public enum ConflictMode
     implements com.google.protobuf.ProtocolMessageEnum {
   /**
    * <pre>
-   * RETURN_ALL.
+   * The same as `CONFLICT_MODE_RETURN_ALL`.
    * </pre>
    *
    * <code>CONFLICT_MODE_UNSPECIFIED = 0;</code>
@@ -25,7 +25,7 @@ public enum ConflictMode
   CONFLICT_MODE_UNSPECIFIED(0),
   /**
    * <pre>
-   * Answer every sibling.
+   * Returns all siblings.
    * </pre>
    *
    * <code>CONFLICT_MODE_RETURN_ALL = 1;</code>
@@ -33,8 +33,8 @@ public enum ConflictMode
   CONFLICT_MODE_RETURN_ALL(1),
   /**
    * <pre>
-   * Answer one of them: the one written last by written_at, ties decided alike on every node. The
-   * context still covers all siblings, so a Put with it supersedes also those that were not shown.
+   * Returns the sibling with the latest `Version.written_at`. All nodes break ties in the same way. The context still
+   * covers all siblings, so a write with that context also replaces the siblings that were not returned.
    * </pre>
    *
    * <code>CONFLICT_MODE_PICK_LATEST = 2;</code>
@@ -42,7 +42,7 @@ public enum ConflictMode
   CONFLICT_MODE_PICK_LATEST(2),
   /**
    * <pre>
-   * Answer no value: FAILED_PRECONDITION + CONFLICT, with the context in ErrorDetail.context.
+   * Fails with `FAILED_PRECONDITION` (`CONFLICT`) and returns the context in `ErrorDetail.context`.
    * </pre>
    *
    * <code>CONFLICT_MODE_FAIL = 3;</code>
@@ -62,7 +62,7 @@ public enum ConflictMode
   }
   /**
    * <pre>
-   * RETURN_ALL.
+   * The same as `CONFLICT_MODE_RETURN_ALL`.
    * </pre>
    *
    * <code>CONFLICT_MODE_UNSPECIFIED = 0;</code>
@@ -70,7 +70,7 @@ public enum ConflictMode
   public static final int CONFLICT_MODE_UNSPECIFIED_VALUE = 0;
   /**
    * <pre>
-   * Answer every sibling.
+   * Returns all siblings.
    * </pre>
    *
    * <code>CONFLICT_MODE_RETURN_ALL = 1;</code>
@@ -78,8 +78,8 @@ public enum ConflictMode
   public static final int CONFLICT_MODE_RETURN_ALL_VALUE = 1;
   /**
    * <pre>
-   * Answer one of them: the one written last by written_at, ties decided alike on every node. The
-   * context still covers all siblings, so a Put with it supersedes also those that were not shown.
+   * Returns the sibling with the latest `Version.written_at`. All nodes break ties in the same way. The context still
+   * covers all siblings, so a write with that context also replaces the siblings that were not returned.
    * </pre>
    *
    * <code>CONFLICT_MODE_PICK_LATEST = 2;</code>
@@ -87,7 +87,7 @@ public enum ConflictMode
   public static final int CONFLICT_MODE_PICK_LATEST_VALUE = 2;
   /**
    * <pre>
-   * Answer no value: FAILED_PRECONDITION + CONFLICT, with the context in ErrorDetail.context.
+   * Fails with `FAILED_PRECONDITION` (`CONFLICT`) and returns the context in `ErrorDetail.context`.
    * </pre>
    *
    * <code>CONFLICT_MODE_FAIL = 3;</code>

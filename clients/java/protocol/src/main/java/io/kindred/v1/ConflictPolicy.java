@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What becomes of versions that raced.
+ * How a bucket handles concurrent writes to a key.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.ConflictPolicy}
@@ -25,7 +25,7 @@ public enum ConflictPolicy
   CONFLICT_POLICY_UNSPECIFIED(0),
   /**
    * <pre>
-   * All are kept as siblings until a client resolves them.
+   * Keeps all concurrent versions as siblings until a client resolves them.
    * </pre>
    *
    * <code>CONFLICT_POLICY_SIBLINGS = 1;</code>
@@ -33,8 +33,8 @@ public enum ConflictPolicy
   CONFLICT_POLICY_SIBLINGS(1),
   /**
    * <pre>
-   * One is kept: the one written last by Version.written_at, ties decided alike on every node.
-   * Writes that raced are lost but for that one.
+   * Keeps only the version with the latest `Version.written_at`, so the other concurrent writes are lost. All nodes
+   * break ties in the same way.
    * </pre>
    *
    * <code>CONFLICT_POLICY_LAST_WRITE_WINS = 2;</code>
@@ -42,7 +42,8 @@ public enum ConflictPolicy
   CONFLICT_POLICY_LAST_WRITE_WINS(2),
   /**
    * <pre>
-   * None race: each operation on a key happens at one moment, and writes can have conditions. Needs a majority of the key's replicas.
+   * Prevents conflicts: every operation on a key takes effect at one instant, and writes can have conditions.
+   * Operations require a majority of the key's replicas.
    * </pre>
    *
    * <code>CONFLICT_POLICY_LINEARIZABLE = 4;</code>
@@ -70,7 +71,7 @@ public enum ConflictPolicy
   public static final int CONFLICT_POLICY_UNSPECIFIED_VALUE = 0;
   /**
    * <pre>
-   * All are kept as siblings until a client resolves them.
+   * Keeps all concurrent versions as siblings until a client resolves them.
    * </pre>
    *
    * <code>CONFLICT_POLICY_SIBLINGS = 1;</code>
@@ -78,8 +79,8 @@ public enum ConflictPolicy
   public static final int CONFLICT_POLICY_SIBLINGS_VALUE = 1;
   /**
    * <pre>
-   * One is kept: the one written last by Version.written_at, ties decided alike on every node.
-   * Writes that raced are lost but for that one.
+   * Keeps only the version with the latest `Version.written_at`, so the other concurrent writes are lost. All nodes
+   * break ties in the same way.
    * </pre>
    *
    * <code>CONFLICT_POLICY_LAST_WRITE_WINS = 2;</code>
@@ -87,7 +88,8 @@ public enum ConflictPolicy
   public static final int CONFLICT_POLICY_LAST_WRITE_WINS_VALUE = 2;
   /**
    * <pre>
-   * None race: each operation on a key happens at one moment, and writes can have conditions. Needs a majority of the key's replicas.
+   * Prevents conflicts: every operation on a key takes effect at one instant, and writes can have conditions.
+   * Operations require a majority of the key's replicas.
    * </pre>
    *
    * <code>CONFLICT_POLICY_LINEARIZABLE = 4;</code>

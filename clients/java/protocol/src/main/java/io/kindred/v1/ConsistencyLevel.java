@@ -7,12 +7,14 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * How many of the N replicas of a key (N = Bucket.replication) must answer before the client is
- * answered. More answers are always asked for writes: every write goes to all N.
+ * How many of a key's N replicas must respond before the coordinator responds to the client. N is `Bucket.replication`.
+ * A write is always sent to all N replicas, whatever its level.
  *
- * A read and a write overlap in at least one replica when their numbers add up to more than N, for
- * example QUORUM and QUORUM. A level that needs more than N replicas: INVALID_ARGUMENT +
- * INVALID_REQUEST.
+ * A read and a write overlap in at least one replica if their replica counts add up to more than N, as they do when
+ * both use `QUORUM`. A level that requires more than N replicas fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+ *
+ * Kindred currently treats a cluster as a single data center, so `LOCAL_ONE` is the same as `ONE`, and `LOCAL_QUORUM`
+ * and `EACH_QUORUM` are the same as `QUORUM`.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.ConsistencyLevel}
@@ -22,7 +24,7 @@ public enum ConsistencyLevel
     implements com.google.protobuf.ProtocolMessageEnum {
   /**
    * <pre>
-   * The default of the bucket: Bucket.default_read or Bucket.default_write.
+   * Uses `Bucket.default_read` or `Bucket.default_write`.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_UNSPECIFIED = 0;</code>
@@ -30,8 +32,8 @@ public enum ConsistencyLevel
   CONSISTENCY_LEVEL_UNSPECIFIED(0),
   /**
    * <pre>
-   * Writes only: one replica, or one hint stored durably by another node for a replica that is away.
-   * With a read: INVALID_ARGUMENT + INVALID_REQUEST.
+   * One replica, or one hint that another node has stored durably for an unavailable replica. This level is only for
+   * writes. A read fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_ANY = 1;</code>
@@ -63,8 +65,8 @@ public enum ConsistencyLevel
   CONSISTENCY_LEVEL_THREE(4),
   /**
    * <pre>
-   * A majority: floor(N / 2) + 1 replicas. Reads at this level and above repair the replicas that
-   * were behind before they answer, so that a later read never goes back.
+   * A majority: floor(N / 2) + 1 replicas. Reads at this level and above repair stale replicas before they return, so a
+   * later read never returns an older state.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_QUORUM = 5;</code>
@@ -80,7 +82,7 @@ public enum ConsistencyLevel
   CONSISTENCY_LEVEL_ALL(6),
   /**
    * <pre>
-   * One replica in the data centre of the coordinator.
+   * One replica in the coordinator's data center.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_LOCAL_ONE = 7;</code>
@@ -88,7 +90,7 @@ public enum ConsistencyLevel
   CONSISTENCY_LEVEL_LOCAL_ONE(7),
   /**
    * <pre>
-   * A majority of the replicas in the data centre of the coordinator.
+   * A majority of the replicas in the coordinator's data center.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_LOCAL_QUORUM = 8;</code>
@@ -96,7 +98,7 @@ public enum ConsistencyLevel
   CONSISTENCY_LEVEL_LOCAL_QUORUM(8),
   /**
    * <pre>
-   * A majority of the replicas in every data centre.
+   * A majority of the replicas in every data center.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_EACH_QUORUM = 9;</code>
@@ -104,9 +106,9 @@ public enum ConsistencyLevel
   CONSISTENCY_LEVEL_EACH_QUORUM(9),
   /**
    * <pre>
-   * The operation happens at one moment between its call and its answer. So it is with every operation in buckets with
-   * CONFLICT_POLICY_LINEARIZABLE, which also take QUORUM, with the same meaning, and no other level. With other buckets: INVALID_ARGUMENT +
-   * INVALID_REQUEST.
+   * The operation takes effect at one instant between its request and its response. Every operation in a linearizable
+   * bucket has this guarantee. Such buckets accept only this level and `QUORUM`, which means the same there. In other
+   * buckets, this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_LINEARIZABLE = 10;</code>
@@ -126,7 +128,7 @@ public enum ConsistencyLevel
   }
   /**
    * <pre>
-   * The default of the bucket: Bucket.default_read or Bucket.default_write.
+   * Uses `Bucket.default_read` or `Bucket.default_write`.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_UNSPECIFIED = 0;</code>
@@ -134,8 +136,8 @@ public enum ConsistencyLevel
   public static final int CONSISTENCY_LEVEL_UNSPECIFIED_VALUE = 0;
   /**
    * <pre>
-   * Writes only: one replica, or one hint stored durably by another node for a replica that is away.
-   * With a read: INVALID_ARGUMENT + INVALID_REQUEST.
+   * One replica, or one hint that another node has stored durably for an unavailable replica. This level is only for
+   * writes. A read fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_ANY = 1;</code>
@@ -167,8 +169,8 @@ public enum ConsistencyLevel
   public static final int CONSISTENCY_LEVEL_THREE_VALUE = 4;
   /**
    * <pre>
-   * A majority: floor(N / 2) + 1 replicas. Reads at this level and above repair the replicas that
-   * were behind before they answer, so that a later read never goes back.
+   * A majority: floor(N / 2) + 1 replicas. Reads at this level and above repair stale replicas before they return, so a
+   * later read never returns an older state.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_QUORUM = 5;</code>
@@ -184,7 +186,7 @@ public enum ConsistencyLevel
   public static final int CONSISTENCY_LEVEL_ALL_VALUE = 6;
   /**
    * <pre>
-   * One replica in the data centre of the coordinator.
+   * One replica in the coordinator's data center.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_LOCAL_ONE = 7;</code>
@@ -192,7 +194,7 @@ public enum ConsistencyLevel
   public static final int CONSISTENCY_LEVEL_LOCAL_ONE_VALUE = 7;
   /**
    * <pre>
-   * A majority of the replicas in the data centre of the coordinator.
+   * A majority of the replicas in the coordinator's data center.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_LOCAL_QUORUM = 8;</code>
@@ -200,7 +202,7 @@ public enum ConsistencyLevel
   public static final int CONSISTENCY_LEVEL_LOCAL_QUORUM_VALUE = 8;
   /**
    * <pre>
-   * A majority of the replicas in every data centre.
+   * A majority of the replicas in every data center.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_EACH_QUORUM = 9;</code>
@@ -208,9 +210,9 @@ public enum ConsistencyLevel
   public static final int CONSISTENCY_LEVEL_EACH_QUORUM_VALUE = 9;
   /**
    * <pre>
-   * The operation happens at one moment between its call and its answer. So it is with every operation in buckets with
-   * CONFLICT_POLICY_LINEARIZABLE, which also take QUORUM, with the same meaning, and no other level. With other buckets: INVALID_ARGUMENT +
-   * INVALID_REQUEST.
+   * The operation takes effect at one instant between its request and its response. Every operation in a linearizable
+   * bucket has this guarantee. Such buckets accept only this level and `QUORUM`, which means the same there. In other
+   * buckets, this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_LINEARIZABLE = 10;</code>

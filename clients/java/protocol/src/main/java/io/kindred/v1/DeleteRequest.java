@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks to delete one key.
+ * A request to delete one key.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.DeleteRequest}
@@ -99,7 +99,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Key key_;
   /**
    * <pre>
-   * Which key. Required.
+   * The key to delete. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -111,7 +111,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which key. Required.
+   * The key to delete. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -123,7 +123,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which key. Required.
+   * The key to delete. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -136,8 +136,9 @@ private static final long serialVersionUID = 0L;
   public static final int CONTEXT_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * A context of this key from an earlier answer: delete exactly what it covers. At most 4 KiB;
-   * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
+   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -149,8 +150,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A context of this key from an earlier answer: delete exactly what it covers. At most 4 KiB;
-   * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
+   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -167,9 +169,9 @@ private static final long serialVersionUID = 0L;
   public static final int BLIND_FIELD_NUMBER = 3;
   /**
    * <pre>
-   * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-   * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-   * there is a value.
+   * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+   * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+   * `BLIND_WRITE_REJECT` fails if the key has a value.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite blind = 3 [json_name = "blind"];</code>
@@ -180,9 +182,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-   * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-   * there is a value.
+   * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+   * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+   * `BLIND_WRITE_REJECT` fails if the key has a value.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite blind = 3 [json_name = "blind"];</code>
@@ -196,9 +198,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-   * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-   * there is a value.
+   * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+   * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+   * `BLIND_WRITE_REJECT` fails if the key has a value.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite blind = 3 [json_name = "blind"];</code>
@@ -217,7 +219,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Condition condition_;
   /**
    * <pre>
-   * As PutRequest.condition.
+   * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
    * </pre>
    *
    * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -229,7 +231,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * As PutRequest.condition.
+   * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
    * </pre>
    *
    * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -241,7 +243,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * As PutRequest.condition.
+   * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
    * </pre>
    *
    * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -255,7 +257,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteOptions options_;
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -267,7 +269,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -279,7 +281,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -293,7 +295,7 @@ private static final long serialVersionUID = 0L;
   private boolean returnCurrent_ = false;
   /**
    * <pre>
-   * As PutRequest.return_current.
+   * Whether to return the current value when the condition is false. See `PutRequest.return_current`.
    * </pre>
    *
    * <code>optional bool return_current = 6 [json_name = "returnCurrent"];</code>
@@ -305,7 +307,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * As PutRequest.return_current.
+   * Whether to return the current value when the condition is false. See `PutRequest.return_current`.
    * </pre>
    *
    * <code>optional bool return_current = 6 [json_name = "returnCurrent"];</code>
@@ -320,8 +322,9 @@ private static final long serialVersionUID = 0L;
   private boolean keepsLater_ = false;
   /**
    * <pre>
-   * Where the last write wins: date the deletion right after what `context` covers, so that whatever was written later stays, also by a node
-   * whose clock is behind. Needs a context. Elsewhere contexts do so anyway. Default: false.
+   * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
+   * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
+   * buckets, a deletion with a context always preserves later writes. Default: false.
    * </pre>
    *
    * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>
@@ -333,8 +336,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Where the last write wins: date the deletion right after what `context` covers, so that whatever was written later stays, also by a node
-   * whose clock is behind. Needs a context. Elsewhere contexts do so anyway. Default: false.
+   * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
+   * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
+   * buckets, a deletion with a context always preserves later writes. Default: false.
    * </pre>
    *
    * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>
@@ -620,7 +624,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks to delete one key.
+   * A request to delete one key.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.DeleteRequest}
@@ -895,7 +899,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Key, io.kindred.v1.Key.Builder, io.kindred.v1.KeyOrBuilder> keyBuilder_;
     /**
      * <pre>
-     * Which key. Required.
+     * The key to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -906,7 +910,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -921,7 +925,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -939,7 +943,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -957,7 +961,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -982,7 +986,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -999,7 +1003,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -1011,7 +1015,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -1026,7 +1030,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -1047,8 +1051,9 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * A context of this key from an earlier answer: delete exactly what it covers. At most 4 KiB;
-     * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
+     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1059,8 +1064,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context of this key from an earlier answer: delete exactly what it covers. At most 4 KiB;
-     * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
+     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1074,8 +1080,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context of this key from an earlier answer: delete exactly what it covers. At most 4 KiB;
-     * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
+     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1091,8 +1098,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context of this key from an earlier answer: delete exactly what it covers. At most 4 KiB;
-     * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
+     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1109,9 +1117,9 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-     * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-     * there is a value.
+     * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+     * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+     * `BLIND_WRITE_REJECT` fails if the key has a value.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite blind = 3 [json_name = "blind"];</code>
@@ -1123,9 +1131,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-     * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-     * there is a value.
+     * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+     * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+     * `BLIND_WRITE_REJECT` fails if the key has a value.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite blind = 3 [json_name = "blind"];</code>
@@ -1140,9 +1148,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-     * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-     * there is a value.
+     * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+     * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+     * `BLIND_WRITE_REJECT` fails if the key has a value.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite blind = 3 [json_name = "blind"];</code>
@@ -1157,9 +1165,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-     * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-     * there is a value.
+     * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+     * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+     * `BLIND_WRITE_REJECT` fails if the key has a value.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite blind = 3 [json_name = "blind"];</code>
@@ -1176,9 +1184,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-     * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-     * there is a value.
+     * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+     * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+     * `BLIND_WRITE_REJECT` fails if the key has a value.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite blind = 3 [json_name = "blind"];</code>
@@ -1195,9 +1203,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-     * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-     * there is a value.
+     * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+     * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+     * `BLIND_WRITE_REJECT` fails if the key has a value.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite blind = 3 [json_name = "blind"];</code>
@@ -1217,7 +1225,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Condition, io.kindred.v1.Condition.Builder, io.kindred.v1.ConditionOrBuilder> conditionBuilder_;
     /**
      * <pre>
-     * As PutRequest.condition.
+     * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -1228,7 +1236,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutRequest.condition.
+     * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -1243,7 +1251,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutRequest.condition.
+     * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -1261,7 +1269,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutRequest.condition.
+     * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -1279,7 +1287,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutRequest.condition.
+     * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -1304,7 +1312,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutRequest.condition.
+     * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -1321,7 +1329,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutRequest.condition.
+     * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -1333,7 +1341,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutRequest.condition.
+     * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -1348,7 +1356,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutRequest.condition.
+     * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -1372,7 +1380,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteOptions, io.kindred.v1.WriteOptions.Builder, io.kindred.v1.WriteOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1383,7 +1391,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1398,7 +1406,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1416,7 +1424,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1434,7 +1442,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1459,7 +1467,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1476,7 +1484,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1488,7 +1496,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1503,7 +1511,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1525,7 +1533,7 @@ private static final long serialVersionUID = 0L;
     private boolean returnCurrent_ ;
     /**
      * <pre>
-     * As PutRequest.return_current.
+     * Whether to return the current value when the condition is false. See `PutRequest.return_current`.
      * </pre>
      *
      * <code>optional bool return_current = 6 [json_name = "returnCurrent"];</code>
@@ -1537,7 +1545,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutRequest.return_current.
+     * Whether to return the current value when the condition is false. See `PutRequest.return_current`.
      * </pre>
      *
      * <code>optional bool return_current = 6 [json_name = "returnCurrent"];</code>
@@ -1549,7 +1557,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutRequest.return_current.
+     * Whether to return the current value when the condition is false. See `PutRequest.return_current`.
      * </pre>
      *
      * <code>optional bool return_current = 6 [json_name = "returnCurrent"];</code>
@@ -1565,7 +1573,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutRequest.return_current.
+     * Whether to return the current value when the condition is false. See `PutRequest.return_current`.
      * </pre>
      *
      * <code>optional bool return_current = 6 [json_name = "returnCurrent"];</code>
@@ -1581,8 +1589,9 @@ private static final long serialVersionUID = 0L;
     private boolean keepsLater_ ;
     /**
      * <pre>
-     * Where the last write wins: date the deletion right after what `context` covers, so that whatever was written later stays, also by a node
-     * whose clock is behind. Needs a context. Elsewhere contexts do so anyway. Default: false.
+     * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
+     * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
+     * buckets, a deletion with a context always preserves later writes. Default: false.
      * </pre>
      *
      * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>
@@ -1594,8 +1603,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where the last write wins: date the deletion right after what `context` covers, so that whatever was written later stays, also by a node
-     * whose clock is behind. Needs a context. Elsewhere contexts do so anyway. Default: false.
+     * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
+     * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
+     * buckets, a deletion with a context always preserves later writes. Default: false.
      * </pre>
      *
      * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>
@@ -1607,8 +1617,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where the last write wins: date the deletion right after what `context` covers, so that whatever was written later stays, also by a node
-     * whose clock is behind. Needs a context. Elsewhere contexts do so anyway. Default: false.
+     * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
+     * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
+     * buckets, a deletion with a context always preserves later writes. Default: false.
      * </pre>
      *
      * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>
@@ -1624,8 +1635,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where the last write wins: date the deletion right after what `context` covers, so that whatever was written later stays, also by a node
-     * whose clock is behind. Needs a context. Elsewhere contexts do so anyway. Default: false.
+     * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
+     * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
+     * buckets, a deletion with a context always preserves later writes. Default: false.
      * </pre>
      *
      * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>

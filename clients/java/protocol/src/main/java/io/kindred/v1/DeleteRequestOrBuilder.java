@@ -12,7 +12,7 @@ public interface DeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * Which key. Required.
+   * The key to delete. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -21,7 +21,7 @@ public interface DeleteRequestOrBuilder extends
   boolean hasKey();
   /**
    * <pre>
-   * Which key. Required.
+   * The key to delete. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -30,7 +30,7 @@ public interface DeleteRequestOrBuilder extends
   io.kindred.v1.Key getKey();
   /**
    * <pre>
-   * Which key. Required.
+   * The key to delete. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -39,8 +39,9 @@ public interface DeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * A context of this key from an earlier answer: delete exactly what it covers. At most 4 KiB;
-   * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
+   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -49,8 +50,9 @@ public interface DeleteRequestOrBuilder extends
   boolean hasContext();
   /**
    * <pre>
-   * A context of this key from an earlier answer: delete exactly what it covers. At most 4 KiB;
-   * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
+   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -60,9 +62,9 @@ public interface DeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-   * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-   * there is a value.
+   * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+   * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+   * `BLIND_WRITE_REJECT` fails if the key has a value.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite blind = 3 [json_name = "blind"];</code>
@@ -71,9 +73,9 @@ public interface DeleteRequestOrBuilder extends
   boolean hasBlind();
   /**
    * <pre>
-   * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-   * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-   * there is a value.
+   * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+   * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+   * `BLIND_WRITE_REJECT` fails if the key has a value.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite blind = 3 [json_name = "blind"];</code>
@@ -82,9 +84,9 @@ public interface DeleteRequestOrBuilder extends
   int getBlindValue();
   /**
    * <pre>
-   * No context: what to do with what is stored. OVERWRITE deletes what the coordinating replica
-   * holds; ADD_SIBLING leaves every value in place and adds the deletion to them; REJECT refuses if
-   * there is a value.
+   * How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
+   * coordinating replica. `BLIND_WRITE_ADD_SIBLING` keeps every value and adds the deletion as a sibling.
+   * `BLIND_WRITE_REJECT` fails if the key has a value.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite blind = 3 [json_name = "blind"];</code>
@@ -94,7 +96,7 @@ public interface DeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * As PutRequest.condition.
+   * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
    * </pre>
    *
    * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -103,7 +105,7 @@ public interface DeleteRequestOrBuilder extends
   boolean hasCondition();
   /**
    * <pre>
-   * As PutRequest.condition.
+   * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
    * </pre>
    *
    * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -112,7 +114,7 @@ public interface DeleteRequestOrBuilder extends
   io.kindred.v1.Condition getCondition();
   /**
    * <pre>
-   * As PutRequest.condition.
+   * A condition that must be true for the key to be deleted. See `PutRequest.condition`.
    * </pre>
    *
    * <code>optional .kindred.v1.Condition condition = 4 [json_name = "condition"];</code>
@@ -121,7 +123,7 @@ public interface DeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -130,7 +132,7 @@ public interface DeleteRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -139,7 +141,7 @@ public interface DeleteRequestOrBuilder extends
   io.kindred.v1.WriteOptions getOptions();
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -148,7 +150,7 @@ public interface DeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * As PutRequest.return_current.
+   * Whether to return the current value when the condition is false. See `PutRequest.return_current`.
    * </pre>
    *
    * <code>optional bool return_current = 6 [json_name = "returnCurrent"];</code>
@@ -157,7 +159,7 @@ public interface DeleteRequestOrBuilder extends
   boolean hasReturnCurrent();
   /**
    * <pre>
-   * As PutRequest.return_current.
+   * Whether to return the current value when the condition is false. See `PutRequest.return_current`.
    * </pre>
    *
    * <code>optional bool return_current = 6 [json_name = "returnCurrent"];</code>
@@ -167,8 +169,9 @@ public interface DeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * Where the last write wins: date the deletion right after what `context` covers, so that whatever was written later stays, also by a node
-   * whose clock is behind. Needs a context. Elsewhere contexts do so anyway. Default: false.
+   * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
+   * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
+   * buckets, a deletion with a context always preserves later writes. Default: false.
    * </pre>
    *
    * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>
@@ -177,8 +180,9 @@ public interface DeleteRequestOrBuilder extends
   boolean hasKeepsLater();
   /**
    * <pre>
-   * Where the last write wins: date the deletion right after what `context` covers, so that whatever was written later stays, also by a node
-   * whose clock is behind. Needs a context. Elsewhere contexts do so anyway. Default: false.
+   * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
+   * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
+   * buckets, a deletion with a context always preserves later writes. Default: false.
    * </pre>
    *
    * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>

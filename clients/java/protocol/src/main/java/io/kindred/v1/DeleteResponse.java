@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The key is deleted.
+ * The result of a deletion.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.DeleteResponse}
@@ -58,7 +58,7 @@ private static final long serialVersionUID = 0L;
   private boolean applied_ = false;
   /**
    * <pre>
-   * As PutResponse.applied.
+   * Whether the deletion was applied. See `PutResponse.applied`.
    * </pre>
    *
    * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -70,7 +70,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * As PutResponse.applied.
+   * Whether the deletion was applied. See `PutResponse.applied`.
    * </pre>
    *
    * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -85,8 +85,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Covers this delete and what it superseded: give it to the Put that creates the key again. At
-   * most 4 KiB. Not applied: covers what is there.
+   * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
+   * creates the key again. If the deletion was not applied, the context covers the current state.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -101,7 +101,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.GetResponse current_;
   /**
    * <pre>
-   * As PutResponse.current.
+   * The current state of the key. See `PutResponse.current`.
    * </pre>
    *
    * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -113,7 +113,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * As PutResponse.current.
+   * The current state of the key. See `PutResponse.current`.
    * </pre>
    *
    * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -125,7 +125,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * As PutResponse.current.
+   * The current state of the key. See `PutResponse.current`.
    * </pre>
    *
    * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -139,7 +139,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteReport report_;
   /**
    * <pre>
-   * How far the write had come.
+   * How far the deletion had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -151,7 +151,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the write had come.
+   * How far the deletion had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -163,7 +163,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the write had come.
+   * How far the deletion had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -177,7 +177,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Dot dot_;
   /**
    * <pre>
-   * The name of the deletion that this write made.
+   * The dot of the deletion.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -189,7 +189,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the deletion that this write made.
+   * The dot of the deletion.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -201,7 +201,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the deletion that this write made.
+   * The dot of the deletion.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -215,8 +215,9 @@ private static final long serialVersionUID = 0L;
   private int versionsHeld_ = 0;
   /**
    * <pre>
-   * How many versions a reader of the coordinating replica would have been shown right after this write, this deletion
-   * included: as PutResponse.versions_held. More than 1: a value raced the delete and survives it.
+   * The number of versions, including this deletion, that a read of the coordinating replica would have returned right
+   * after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+   * `PutResponse.versions_held`.
    * </pre>
    *
    * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -231,7 +232,7 @@ private static final long serialVersionUID = 0L;
   private long revision_ = 0L;
   /**
    * <pre>
-   * As PutResponse.revision.
+   * The revision of the key. See `PutResponse.revision`.
    * </pre>
    *
    * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -243,7 +244,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * As PutResponse.revision.
+   * The revision of the key. See `PutResponse.revision`.
    * </pre>
    *
    * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -510,7 +511,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key is deleted.
+   * The result of a deletion.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.DeleteResponse}
@@ -760,7 +761,7 @@ private static final long serialVersionUID = 0L;
     private boolean applied_ ;
     /**
      * <pre>
-     * As PutResponse.applied.
+     * Whether the deletion was applied. See `PutResponse.applied`.
      * </pre>
      *
      * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -772,7 +773,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.applied.
+     * Whether the deletion was applied. See `PutResponse.applied`.
      * </pre>
      *
      * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -784,7 +785,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.applied.
+     * Whether the deletion was applied. See `PutResponse.applied`.
      * </pre>
      *
      * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -800,7 +801,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.applied.
+     * Whether the deletion was applied. See `PutResponse.applied`.
      * </pre>
      *
      * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -816,8 +817,8 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Covers this delete and what it superseded: give it to the Put that creates the key again. At
-     * most 4 KiB. Not applied: covers what is there.
+     * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
+     * creates the key again. If the deletion was not applied, the context covers the current state.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -829,8 +830,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Covers this delete and what it superseded: give it to the Put that creates the key again. At
-     * most 4 KiB. Not applied: covers what is there.
+     * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
+     * creates the key again. If the deletion was not applied, the context covers the current state.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -846,8 +847,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Covers this delete and what it superseded: give it to the Put that creates the key again. At
-     * most 4 KiB. Not applied: covers what is there.
+     * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
+     * creates the key again. If the deletion was not applied, the context covers the current state.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -865,7 +866,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.GetResponse, io.kindred.v1.GetResponse.Builder, io.kindred.v1.GetResponseOrBuilder> currentBuilder_;
     /**
      * <pre>
-     * As PutResponse.current.
+     * The current state of the key. See `PutResponse.current`.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -876,7 +877,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.current.
+     * The current state of the key. See `PutResponse.current`.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -891,7 +892,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.current.
+     * The current state of the key. See `PutResponse.current`.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -909,7 +910,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.current.
+     * The current state of the key. See `PutResponse.current`.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -927,7 +928,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.current.
+     * The current state of the key. See `PutResponse.current`.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -952,7 +953,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.current.
+     * The current state of the key. See `PutResponse.current`.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -969,7 +970,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.current.
+     * The current state of the key. See `PutResponse.current`.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -981,7 +982,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.current.
+     * The current state of the key. See `PutResponse.current`.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -996,7 +997,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.current.
+     * The current state of the key. See `PutResponse.current`.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -1020,7 +1021,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteReport, io.kindred.v1.WriteReport.Builder, io.kindred.v1.WriteReportOrBuilder> reportBuilder_;
     /**
      * <pre>
-     * How far the write had come.
+     * How far the deletion had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1031,7 +1032,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the deletion had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1046,7 +1047,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the deletion had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1064,7 +1065,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the deletion had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1082,7 +1083,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the deletion had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1107,7 +1108,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the deletion had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1124,7 +1125,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the deletion had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1136,7 +1137,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the deletion had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1151,7 +1152,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the deletion had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1175,7 +1176,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Dot, io.kindred.v1.Dot.Builder, io.kindred.v1.DotOrBuilder> dotBuilder_;
     /**
      * <pre>
-     * The name of the deletion that this write made.
+     * The dot of the deletion.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -1186,7 +1187,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the deletion that this write made.
+     * The dot of the deletion.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -1201,7 +1202,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the deletion that this write made.
+     * The dot of the deletion.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -1219,7 +1220,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the deletion that this write made.
+     * The dot of the deletion.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -1237,7 +1238,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the deletion that this write made.
+     * The dot of the deletion.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -1262,7 +1263,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the deletion that this write made.
+     * The dot of the deletion.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -1279,7 +1280,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the deletion that this write made.
+     * The dot of the deletion.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -1291,7 +1292,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the deletion that this write made.
+     * The dot of the deletion.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -1306,7 +1307,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the deletion that this write made.
+     * The dot of the deletion.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -1328,8 +1329,9 @@ private static final long serialVersionUID = 0L;
     private int versionsHeld_ ;
     /**
      * <pre>
-     * How many versions a reader of the coordinating replica would have been shown right after this write, this deletion
-     * included: as PutResponse.versions_held. More than 1: a value raced the delete and survives it.
+     * The number of versions, including this deletion, that a read of the coordinating replica would have returned right
+     * after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+     * `PutResponse.versions_held`.
      * </pre>
      *
      * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -1341,8 +1343,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many versions a reader of the coordinating replica would have been shown right after this write, this deletion
-     * included: as PutResponse.versions_held. More than 1: a value raced the delete and survives it.
+     * The number of versions, including this deletion, that a read of the coordinating replica would have returned right
+     * after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+     * `PutResponse.versions_held`.
      * </pre>
      *
      * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -1358,8 +1361,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many versions a reader of the coordinating replica would have been shown right after this write, this deletion
-     * included: as PutResponse.versions_held. More than 1: a value raced the delete and survives it.
+     * The number of versions, including this deletion, that a read of the coordinating replica would have returned right
+     * after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+     * `PutResponse.versions_held`.
      * </pre>
      *
      * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -1375,7 +1379,7 @@ private static final long serialVersionUID = 0L;
     private long revision_ ;
     /**
      * <pre>
-     * As PutResponse.revision.
+     * The revision of the key. See `PutResponse.revision`.
      * </pre>
      *
      * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -1387,7 +1391,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.revision.
+     * The revision of the key. See `PutResponse.revision`.
      * </pre>
      *
      * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -1399,7 +1403,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.revision.
+     * The revision of the key. See `PutResponse.revision`.
      * </pre>
      *
      * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -1415,7 +1419,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * As PutResponse.revision.
+     * The revision of the key. See `PutResponse.revision`.
      * </pre>
      *
      * <code>optional uint64 revision = 7 [json_name = "revision"];</code>

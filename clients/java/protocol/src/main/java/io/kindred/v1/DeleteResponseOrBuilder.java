@@ -12,7 +12,7 @@ public interface DeleteResponseOrBuilder extends
 
   /**
    * <pre>
-   * As PutResponse.applied.
+   * Whether the deletion was applied. See `PutResponse.applied`.
    * </pre>
    *
    * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -21,7 +21,7 @@ public interface DeleteResponseOrBuilder extends
   boolean hasApplied();
   /**
    * <pre>
-   * As PutResponse.applied.
+   * Whether the deletion was applied. See `PutResponse.applied`.
    * </pre>
    *
    * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -31,8 +31,8 @@ public interface DeleteResponseOrBuilder extends
 
   /**
    * <pre>
-   * Covers this delete and what it superseded: give it to the Put that creates the key again. At
-   * most 4 KiB. Not applied: covers what is there.
+   * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
+   * creates the key again. If the deletion was not applied, the context covers the current state.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -42,7 +42,7 @@ public interface DeleteResponseOrBuilder extends
 
   /**
    * <pre>
-   * As PutResponse.current.
+   * The current state of the key. See `PutResponse.current`.
    * </pre>
    *
    * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -51,7 +51,7 @@ public interface DeleteResponseOrBuilder extends
   boolean hasCurrent();
   /**
    * <pre>
-   * As PutResponse.current.
+   * The current state of the key. See `PutResponse.current`.
    * </pre>
    *
    * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -60,7 +60,7 @@ public interface DeleteResponseOrBuilder extends
   io.kindred.v1.GetResponse getCurrent();
   /**
    * <pre>
-   * As PutResponse.current.
+   * The current state of the key. See `PutResponse.current`.
    * </pre>
    *
    * <code>optional .kindred.v1.GetResponse current = 3 [json_name = "current"];</code>
@@ -69,7 +69,7 @@ public interface DeleteResponseOrBuilder extends
 
   /**
    * <pre>
-   * How far the write had come.
+   * How far the deletion had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -78,7 +78,7 @@ public interface DeleteResponseOrBuilder extends
   boolean hasReport();
   /**
    * <pre>
-   * How far the write had come.
+   * How far the deletion had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -87,7 +87,7 @@ public interface DeleteResponseOrBuilder extends
   io.kindred.v1.WriteReport getReport();
   /**
    * <pre>
-   * How far the write had come.
+   * How far the deletion had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -96,7 +96,7 @@ public interface DeleteResponseOrBuilder extends
 
   /**
    * <pre>
-   * The name of the deletion that this write made.
+   * The dot of the deletion.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -105,7 +105,7 @@ public interface DeleteResponseOrBuilder extends
   boolean hasDot();
   /**
    * <pre>
-   * The name of the deletion that this write made.
+   * The dot of the deletion.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -114,7 +114,7 @@ public interface DeleteResponseOrBuilder extends
   io.kindred.v1.Dot getDot();
   /**
    * <pre>
-   * The name of the deletion that this write made.
+   * The dot of the deletion.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 5 [json_name = "dot"];</code>
@@ -123,8 +123,9 @@ public interface DeleteResponseOrBuilder extends
 
   /**
    * <pre>
-   * How many versions a reader of the coordinating replica would have been shown right after this write, this deletion
-   * included: as PutResponse.versions_held. More than 1: a value raced the delete and survives it.
+   * The number of versions, including this deletion, that a read of the coordinating replica would have returned right
+   * after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+   * `PutResponse.versions_held`.
    * </pre>
    *
    * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -134,7 +135,7 @@ public interface DeleteResponseOrBuilder extends
 
   /**
    * <pre>
-   * As PutResponse.revision.
+   * The revision of the key. See `PutResponse.revision`.
    * </pre>
    *
    * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -143,7 +144,7 @@ public interface DeleteResponseOrBuilder extends
   boolean hasRevision();
   /**
    * <pre>
-   * As PutResponse.revision.
+   * The revision of the key. See `PutResponse.revision`.
    * </pre>
    *
    * <code>optional uint64 revision = 7 [json_name = "revision"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Marks a version as a delete. Has no content: a delete carries nothing but its dot and clock.
+ * Marks a version as a deletion. The message is empty, because a deletion has only a dot and a clock.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Deletion}
@@ -199,7 +199,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Marks a version as a delete. Has no content: a delete carries nothing but its dot and clock.
+   * Marks a version as a deletion. The message is empty, because a deletion has only a dot and a clock.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Deletion}

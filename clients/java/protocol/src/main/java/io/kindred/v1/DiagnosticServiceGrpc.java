@@ -4,7 +4,7 @@ import static io.grpc.MethodDescriptor.generateFullMethodName;
 
 /**
  * <pre>
- * Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing.
+ * Reports the contents of replicas and the health of a node. These methods never change or repair data.
  * </pre>
  */
 @io.grpc.stub.annotations.GrpcGenerated
@@ -200,14 +200,14 @@ public final class DiagnosticServiceGrpc {
 
   /**
    * <pre>
-   * Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing.
+   * Reports the contents of replicas and the health of a node. These methods never change or repair data.
    * </pre>
    */
   public interface AsyncService {
 
     /**
      * <pre>
-     * Asks every replica of a key what it holds, and shows their answers side by side.
+     * Queries every replica of a key and returns what each one stores.
      * </pre>
      */
     default void inspectKey(io.kindred.v1.InspectKeyRequest request,
@@ -217,7 +217,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Shows how the answering node is doing.
+     * Returns the status of the responding node.
      * </pre>
      */
     default void getNodeStatus(io.kindred.v1.GetNodeStatusRequest request,
@@ -227,7 +227,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Names the keys and callers that the answering node has been busy with for the last ten seconds or so.
+     * Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
      * </pre>
      */
     default void getHotSpots(io.kindred.v1.GetHotSpotsRequest request,
@@ -237,7 +237,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Draws keys at random among those that the answering node holds, and tells on how many the replicas differ now.
+     * Takes a random sample of the responding node's keys and counts those whose replicas currently differ.
      * </pre>
      */
     default void measureDivergence(io.kindred.v1.MeasureDivergenceRequest request,
@@ -249,7 +249,7 @@ public final class DiagnosticServiceGrpc {
   /**
    * Base class for the server implementation of the service DiagnosticService.
    * <pre>
-   * Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing.
+   * Reports the contents of replicas and the health of a node. These methods never change or repair data.
    * </pre>
    */
   public static abstract class DiagnosticServiceImplBase
@@ -263,7 +263,7 @@ public final class DiagnosticServiceGrpc {
   /**
    * A stub to allow clients to do asynchronous rpc calls to service DiagnosticService.
    * <pre>
-   * Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing.
+   * Reports the contents of replicas and the health of a node. These methods never change or repair data.
    * </pre>
    */
   public static final class DiagnosticServiceStub
@@ -281,7 +281,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Asks every replica of a key what it holds, and shows their answers side by side.
+     * Queries every replica of a key and returns what each one stores.
      * </pre>
      */
     public void inspectKey(io.kindred.v1.InspectKeyRequest request,
@@ -292,7 +292,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Shows how the answering node is doing.
+     * Returns the status of the responding node.
      * </pre>
      */
     public void getNodeStatus(io.kindred.v1.GetNodeStatusRequest request,
@@ -303,7 +303,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Names the keys and callers that the answering node has been busy with for the last ten seconds or so.
+     * Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
      * </pre>
      */
     public void getHotSpots(io.kindred.v1.GetHotSpotsRequest request,
@@ -314,7 +314,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Draws keys at random among those that the answering node holds, and tells on how many the replicas differ now.
+     * Takes a random sample of the responding node's keys and counts those whose replicas currently differ.
      * </pre>
      */
     public void measureDivergence(io.kindred.v1.MeasureDivergenceRequest request,
@@ -327,7 +327,7 @@ public final class DiagnosticServiceGrpc {
   /**
    * A stub to allow clients to do synchronous rpc calls to service DiagnosticService.
    * <pre>
-   * Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing.
+   * Reports the contents of replicas and the health of a node. These methods never change or repair data.
    * </pre>
    */
   public static final class DiagnosticServiceBlockingV2Stub
@@ -345,7 +345,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Asks every replica of a key what it holds, and shows their answers side by side.
+     * Queries every replica of a key and returns what each one stores.
      * </pre>
      */
     public io.kindred.v1.InspectKeyResponse inspectKey(io.kindred.v1.InspectKeyRequest request) throws io.grpc.StatusException {
@@ -355,7 +355,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Shows how the answering node is doing.
+     * Returns the status of the responding node.
      * </pre>
      */
     public io.kindred.v1.GetNodeStatusResponse getNodeStatus(io.kindred.v1.GetNodeStatusRequest request) throws io.grpc.StatusException {
@@ -365,7 +365,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Names the keys and callers that the answering node has been busy with for the last ten seconds or so.
+     * Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
      * </pre>
      */
     public io.kindred.v1.GetHotSpotsResponse getHotSpots(io.kindred.v1.GetHotSpotsRequest request) throws io.grpc.StatusException {
@@ -375,7 +375,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Draws keys at random among those that the answering node holds, and tells on how many the replicas differ now.
+     * Takes a random sample of the responding node's keys and counts those whose replicas currently differ.
      * </pre>
      */
     public io.kindred.v1.MeasureDivergenceResponse measureDivergence(io.kindred.v1.MeasureDivergenceRequest request) throws io.grpc.StatusException {
@@ -387,7 +387,7 @@ public final class DiagnosticServiceGrpc {
   /**
    * A stub to allow clients to do limited synchronous rpc calls to service DiagnosticService.
    * <pre>
-   * Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing.
+   * Reports the contents of replicas and the health of a node. These methods never change or repair data.
    * </pre>
    */
   public static final class DiagnosticServiceBlockingStub
@@ -405,7 +405,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Asks every replica of a key what it holds, and shows their answers side by side.
+     * Queries every replica of a key and returns what each one stores.
      * </pre>
      */
     public io.kindred.v1.InspectKeyResponse inspectKey(io.kindred.v1.InspectKeyRequest request) {
@@ -415,7 +415,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Shows how the answering node is doing.
+     * Returns the status of the responding node.
      * </pre>
      */
     public io.kindred.v1.GetNodeStatusResponse getNodeStatus(io.kindred.v1.GetNodeStatusRequest request) {
@@ -425,7 +425,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Names the keys and callers that the answering node has been busy with for the last ten seconds or so.
+     * Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
      * </pre>
      */
     public io.kindred.v1.GetHotSpotsResponse getHotSpots(io.kindred.v1.GetHotSpotsRequest request) {
@@ -435,7 +435,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Draws keys at random among those that the answering node holds, and tells on how many the replicas differ now.
+     * Takes a random sample of the responding node's keys and counts those whose replicas currently differ.
      * </pre>
      */
     public io.kindred.v1.MeasureDivergenceResponse measureDivergence(io.kindred.v1.MeasureDivergenceRequest request) {
@@ -447,7 +447,7 @@ public final class DiagnosticServiceGrpc {
   /**
    * A stub to allow clients to do ListenableFuture-style rpc calls to service DiagnosticService.
    * <pre>
-   * Shows what the replicas of a key hold, and how a node is doing. Changes nothing, repairs nothing.
+   * Reports the contents of replicas and the health of a node. These methods never change or repair data.
    * </pre>
    */
   public static final class DiagnosticServiceFutureStub
@@ -465,7 +465,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Asks every replica of a key what it holds, and shows their answers side by side.
+     * Queries every replica of a key and returns what each one stores.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.InspectKeyResponse> inspectKey(
@@ -476,7 +476,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Shows how the answering node is doing.
+     * Returns the status of the responding node.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.GetNodeStatusResponse> getNodeStatus(
@@ -487,7 +487,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Names the keys and callers that the answering node has been busy with for the last ten seconds or so.
+     * Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.GetHotSpotsResponse> getHotSpots(
@@ -498,7 +498,7 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
-     * Draws keys at random among those that the answering node holds, and tells on how many the replicas differ now.
+     * Takes a random sample of the responding node's keys and counts those whose replicas currently differ.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.MeasureDivergenceResponse> measureDivergence(

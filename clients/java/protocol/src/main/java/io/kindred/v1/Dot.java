@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The name of one write, given by the replica that coordinated it. Never used for another write.
+ * The unique identifier of one write, assigned by the coordinating replica. A dot is never reused.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Dot}
@@ -56,8 +56,8 @@ private static final long serialVersionUID = 0L;
   private long replica_ = 0L;
   /**
    * <pre>
-   * The random id of the replica's data store: 1 to 2^53 - 1. A store that was emptied, restored or
-   * replaced gets a new id.
+   * The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
+   * ID.
    * </pre>
    *
    * <code>fixed64 replica = 1 [json_name = "replica"];</code>
@@ -72,7 +72,8 @@ private static final long serialVersionUID = 0L;
   private int epoch_ = 0;
   /**
    * <pre>
-   * Renewed whenever the replica cannot prove that it remembers what it wrote under this key.
+   * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
+   * writes to this key.
    * </pre>
    *
    * <code>uint32 epoch = 2 [json_name = "epoch"];</code>
@@ -87,7 +88,7 @@ private static final long serialVersionUID = 0L;
   private long counter_ = 0L;
   /**
    * <pre>
-   * Counts the writes of one (key, replica, epoch) without gaps, from 1.
+   * The sequence number of the write for this key, replica and epoch. It starts at 1 and has no gaps.
    * </pre>
    *
    * <code>uint64 counter = 3 [json_name = "counter"];</code>
@@ -285,7 +286,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of one write, given by the replica that coordinated it. Never used for another write.
+   * The unique identifier of one write, assigned by the coordinating replica. A dot is never reused.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Dot}
@@ -448,8 +449,8 @@ private static final long serialVersionUID = 0L;
     private long replica_ ;
     /**
      * <pre>
-     * The random id of the replica's data store: 1 to 2^53 - 1. A store that was emptied, restored or
-     * replaced gets a new id.
+     * The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
+     * ID.
      * </pre>
      *
      * <code>fixed64 replica = 1 [json_name = "replica"];</code>
@@ -461,8 +462,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The random id of the replica's data store: 1 to 2^53 - 1. A store that was emptied, restored or
-     * replaced gets a new id.
+     * The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
+     * ID.
      * </pre>
      *
      * <code>fixed64 replica = 1 [json_name = "replica"];</code>
@@ -478,8 +479,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The random id of the replica's data store: 1 to 2^53 - 1. A store that was emptied, restored or
-     * replaced gets a new id.
+     * The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
+     * ID.
      * </pre>
      *
      * <code>fixed64 replica = 1 [json_name = "replica"];</code>
@@ -495,7 +496,8 @@ private static final long serialVersionUID = 0L;
     private int epoch_ ;
     /**
      * <pre>
-     * Renewed whenever the replica cannot prove that it remembers what it wrote under this key.
+     * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
+     * writes to this key.
      * </pre>
      *
      * <code>uint32 epoch = 2 [json_name = "epoch"];</code>
@@ -507,7 +509,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Renewed whenever the replica cannot prove that it remembers what it wrote under this key.
+     * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
+     * writes to this key.
      * </pre>
      *
      * <code>uint32 epoch = 2 [json_name = "epoch"];</code>
@@ -523,7 +526,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Renewed whenever the replica cannot prove that it remembers what it wrote under this key.
+     * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
+     * writes to this key.
      * </pre>
      *
      * <code>uint32 epoch = 2 [json_name = "epoch"];</code>
@@ -539,7 +543,7 @@ private static final long serialVersionUID = 0L;
     private long counter_ ;
     /**
      * <pre>
-     * Counts the writes of one (key, replica, epoch) without gaps, from 1.
+     * The sequence number of the write for this key, replica and epoch. It starts at 1 and has no gaps.
      * </pre>
      *
      * <code>uint64 counter = 3 [json_name = "counter"];</code>
@@ -551,7 +555,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Counts the writes of one (key, replica, epoch) without gaps, from 1.
+     * The sequence number of the write for this key, replica and epoch. It starts at 1 and has no gaps.
      * </pre>
      *
      * <code>uint64 counter = 3 [json_name = "counter"];</code>
@@ -567,7 +571,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Counts the writes of one (key, replica, epoch) without gaps, from 1.
+     * The sequence number of the write for this key, replica and epoch. It starts at 1 and has no gaps.
      * </pre>
      *
      * <code>uint64 counter = 3 [json_name = "counter"];</code>

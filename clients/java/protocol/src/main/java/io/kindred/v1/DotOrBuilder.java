@@ -12,8 +12,8 @@ public interface DotOrBuilder extends
 
   /**
    * <pre>
-   * The random id of the replica's data store: 1 to 2^53 - 1. A store that was emptied, restored or
-   * replaced gets a new id.
+   * The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
+   * ID.
    * </pre>
    *
    * <code>fixed64 replica = 1 [json_name = "replica"];</code>
@@ -23,7 +23,8 @@ public interface DotOrBuilder extends
 
   /**
    * <pre>
-   * Renewed whenever the replica cannot prove that it remembers what it wrote under this key.
+   * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
+   * writes to this key.
    * </pre>
    *
    * <code>uint32 epoch = 2 [json_name = "epoch"];</code>
@@ -33,7 +34,7 @@ public interface DotOrBuilder extends
 
   /**
    * <pre>
-   * Counts the writes of one (key, replica, epoch) without gaps, from 1.
+   * The sequence number of the write for this key, replica and epoch. It starts at 1 and has no gaps.
    * </pre>
    *
    * <code>uint64 counter = 3 [json_name = "counter"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What a replica must have done with a write before its acknowledgement counts.
+ * How durably a replica must store a write before its acknowledgment counts.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.Durability}
@@ -17,7 +17,7 @@ public enum Durability
     implements com.google.protobuf.ProtocolMessageEnum {
   /**
    * <pre>
-   * The default of the bucket: Bucket.default_durability.
+   * Uses `Bucket.default_durability`.
    * </pre>
    *
    * <code>DURABILITY_UNSPECIFIED = 0;</code>
@@ -25,8 +25,8 @@ public enum Durability
   DURABILITY_UNSPECIFIED(0),
   /**
    * <pre>
-   * The write is in the replica's write-ahead log, perhaps only in the memory of its operating
-   * system: it survives the death of the process, not that of the machine.
+   * The write is in the replica's write-ahead log, but may still be in the operating system's cache. It survives a
+   * crash of the process, but not a crash of the machine.
    * </pre>
    *
    * <code>DURABILITY_BUFFERED = 1;</code>
@@ -34,7 +34,7 @@ public enum Durability
   DURABILITY_BUFFERED(1),
   /**
    * <pre>
-   * At least one of the acknowledging replicas has forced the write to its disk (fsync).
+   * At least one of the acknowledging replicas has flushed the write to disk with fsync.
    * </pre>
    *
    * <code>DURABILITY_SYNC_ONE = 2;</code>
@@ -42,7 +42,7 @@ public enum Durability
   DURABILITY_SYNC_ONE(2),
   /**
    * <pre>
-   * Every acknowledgement that counts toward the level comes after an fsync.
+   * Every replica that counts toward the consistency level has flushed the write to disk with fsync.
    * </pre>
    *
    * <code>DURABILITY_SYNC_QUORUM = 3;</code>
@@ -62,7 +62,7 @@ public enum Durability
   }
   /**
    * <pre>
-   * The default of the bucket: Bucket.default_durability.
+   * Uses `Bucket.default_durability`.
    * </pre>
    *
    * <code>DURABILITY_UNSPECIFIED = 0;</code>
@@ -70,8 +70,8 @@ public enum Durability
   public static final int DURABILITY_UNSPECIFIED_VALUE = 0;
   /**
    * <pre>
-   * The write is in the replica's write-ahead log, perhaps only in the memory of its operating
-   * system: it survives the death of the process, not that of the machine.
+   * The write is in the replica's write-ahead log, but may still be in the operating system's cache. It survives a
+   * crash of the process, but not a crash of the machine.
    * </pre>
    *
    * <code>DURABILITY_BUFFERED = 1;</code>
@@ -79,7 +79,7 @@ public enum Durability
   public static final int DURABILITY_BUFFERED_VALUE = 1;
   /**
    * <pre>
-   * At least one of the acknowledging replicas has forced the write to its disk (fsync).
+   * At least one of the acknowledging replicas has flushed the write to disk with fsync.
    * </pre>
    *
    * <code>DURABILITY_SYNC_ONE = 2;</code>
@@ -87,7 +87,7 @@ public enum Durability
   public static final int DURABILITY_SYNC_ONE_VALUE = 2;
   /**
    * <pre>
-   * Every acknowledgement that counts toward the level comes after an fsync.
+   * Every replica that counts toward the consistency level has flushed the write to disk with fsync.
    * </pre>
    *
    * <code>DURABILITY_SYNC_QUORUM = 3;</code>

@@ -7,8 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What is known about a failure. Packed into google.rpc.Status.details (trailer
- * `grpc-status-details-bin`) of every call that fails, and into ItemStatus.detail.
+ * Structured information about a failure. A failed call carries it in `google.rpc.Status.details`, in the
+ * `grpc-status-details-bin` trailer. A failed item of a batch or a pipeline carries it in `ItemStatus.detail`.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ErrorDetail}
@@ -63,7 +63,7 @@ private static final long serialVersionUID = 0L;
   private int reason_ = 0;
   /**
    * <pre>
-   * Why the call failed.
+   * The cause of the failure.
    * </pre>
    *
    * <code>.kindred.v1.ErrorReason reason = 1 [json_name = "reason"];</code>
@@ -74,7 +74,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why the call failed.
+   * The cause of the failure.
    * </pre>
    *
    * <code>.kindred.v1.ErrorReason reason = 1 [json_name = "reason"];</code>
@@ -89,7 +89,7 @@ private static final long serialVersionUID = 0L;
   private int writeOutcome_ = 0;
   /**
    * <pre>
-   * What became of the write. UNSPECIFIED for reads.
+   * Whether the write was applied. It is unspecified for reads.
    * </pre>
    *
    * <code>.kindred.v1.WriteOutcome write_outcome = 2 [json_name = "writeOutcome"];</code>
@@ -100,7 +100,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What became of the write. UNSPECIFIED for reads.
+   * Whether the write was applied. It is unspecified for reads.
    * </pre>
    *
    * <code>.kindred.v1.WriteOutcome write_outcome = 2 [json_name = "writeOutcome"];</code>
@@ -115,8 +115,8 @@ private static final long serialVersionUID = 0L;
   private boolean safeToRetry_ = false;
   /**
    * <pre>
-   * Whether the same message may be sent again without a second effect: always for reads and for
-   * writes that were not applied; for writes of unknown outcome only if they have a request_id.
+   * Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
+   * were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
    * </pre>
    *
    * <code>bool safe_to_retry = 3 [json_name = "safeToRetry"];</code>
@@ -131,8 +131,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Duration retryAfter_;
   /**
    * <pre>
-   * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-   * trying again at once is in order, or of no use.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+   * either you can retry immediately or retrying won't help.
    * </pre>
    *
    * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -144,8 +144,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-   * trying again at once is in order, or of no use.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+   * either you can retry immediately or retrying won't help.
    * </pre>
    *
    * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -157,8 +157,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-   * trying again at once is in order, or of no use.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+   * either you can retry immediately or retrying won't help.
    * </pre>
    *
    * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -172,7 +172,7 @@ private static final long serialVersionUID = 0L;
   private int required_ = 0;
   /**
    * <pre>
-   * How many replicas the level needs. 0: does not apply.
+   * The number of replicas that the consistency level requires, or 0 if not applicable.
    * </pre>
    *
    * <code>uint32 required = 5 [json_name = "required"];</code>
@@ -187,7 +187,7 @@ private static final long serialVersionUID = 0L;
   private int alive_ = 0;
   /**
    * <pre>
-   * How many replicas of the key were up, as the coordinator saw it.
+   * The number of the key's replicas that the coordinator considered up.
    * </pre>
    *
    * <code>uint32 alive = 6 [json_name = "alive"];</code>
@@ -202,7 +202,7 @@ private static final long serialVersionUID = 0L;
   private int answered_ = 0;
   /**
    * <pre>
-   * How many replicas had answered (reads) or acknowledged (writes).
+   * The number of replicas that had responded to the read or acknowledged the write.
    * </pre>
    *
    * <code>uint32 answered = 7 [json_name = "answered"];</code>
@@ -218,7 +218,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.ReplicaFailure> failures_;
   /**
    * <pre>
-   * The replicas that failed, and why; at most one entry for each replica.
+   * The replicas that failed, with at most one entry for each replica.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -229,7 +229,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The replicas that failed, and why; at most one entry for each replica.
+   * The replicas that failed, with at most one entry for each replica.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -241,7 +241,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The replicas that failed, and why; at most one entry for each replica.
+   * The replicas that failed, with at most one entry for each replica.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -252,7 +252,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The replicas that failed, and why; at most one entry for each replica.
+   * The replicas that failed, with at most one entry for each replica.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -263,7 +263,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The replicas that failed, and why; at most one entry for each replica.
+   * The replicas that failed, with at most one entry for each replica.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -278,7 +278,7 @@ private static final long serialVersionUID = 0L;
   private long topologyEpoch_ = 0L;
   /**
    * <pre>
-   * The version of the cluster layout the coordinator used. 0: does not apply.
+   * The map version that the coordinator used, or 0 if not applicable.
    * </pre>
    *
    * <code>uint64 topology_epoch = 9 [json_name = "topologyEpoch"];</code>
@@ -293,8 +293,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * With TOO_MANY_SIBLINGS, CONFLICT and KEY_EXISTS: the context of what is stored, so that the
-   * client can resolve with a Put without another read. Else empty.
+   * The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
+   * It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
    * </pre>
    *
    * <code>bytes context = 10 [json_name = "context"];</code>
@@ -310,9 +310,9 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object field_ = "";
   /**
    * <pre>
-   * With INVALID_ARGUMENT, and RESOURCE_EXHAUSTED for a limit: the path of the field that was not
-   * accepted, for example "key.key" or "mutations[3].put.value.data". With PERMISSION_DENIED: the
-   * permission that the caller lacks, for example "write:carts". Else empty.
+   * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
+   * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
+   * `write:carts`. Otherwise it is empty.
    * </pre>
    *
    * <code>string field = 11 [json_name = "field"];</code>
@@ -333,9 +333,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * With INVALID_ARGUMENT, and RESOURCE_EXHAUSTED for a limit: the path of the field that was not
-   * accepted, for example "key.key" or "mutations[3].put.value.data". With PERMISSION_DENIED: the
-   * permission that the caller lacks, for example "write:carts". Else empty.
+   * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
+   * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
+   * `write:carts`. Otherwise it is empty.
    * </pre>
    *
    * <code>string field = 11 [json_name = "field"];</code>
@@ -640,8 +640,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What is known about a failure. Packed into google.rpc.Status.details (trailer
-   * `grpc-status-details-bin`) of every call that fails, and into ItemStatus.detail.
+   * Structured information about a failure. A failed call carries it in `google.rpc.Status.details`, in the
+   * `grpc-status-details-bin` trailer. A failed item of a batch or a pipeline carries it in `ItemStatus.detail`.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ErrorDetail}
@@ -967,7 +967,7 @@ private static final long serialVersionUID = 0L;
     private int reason_ = 0;
     /**
      * <pre>
-     * Why the call failed.
+     * The cause of the failure.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 1 [json_name = "reason"];</code>
@@ -978,7 +978,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why the call failed.
+     * The cause of the failure.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 1 [json_name = "reason"];</code>
@@ -993,7 +993,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why the call failed.
+     * The cause of the failure.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 1 [json_name = "reason"];</code>
@@ -1006,7 +1006,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why the call failed.
+     * The cause of the failure.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 1 [json_name = "reason"];</code>
@@ -1023,7 +1023,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why the call failed.
+     * The cause of the failure.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 1 [json_name = "reason"];</code>
@@ -1039,7 +1039,7 @@ private static final long serialVersionUID = 0L;
     private int writeOutcome_ = 0;
     /**
      * <pre>
-     * What became of the write. UNSPECIFIED for reads.
+     * Whether the write was applied. It is unspecified for reads.
      * </pre>
      *
      * <code>.kindred.v1.WriteOutcome write_outcome = 2 [json_name = "writeOutcome"];</code>
@@ -1050,7 +1050,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What became of the write. UNSPECIFIED for reads.
+     * Whether the write was applied. It is unspecified for reads.
      * </pre>
      *
      * <code>.kindred.v1.WriteOutcome write_outcome = 2 [json_name = "writeOutcome"];</code>
@@ -1065,7 +1065,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What became of the write. UNSPECIFIED for reads.
+     * Whether the write was applied. It is unspecified for reads.
      * </pre>
      *
      * <code>.kindred.v1.WriteOutcome write_outcome = 2 [json_name = "writeOutcome"];</code>
@@ -1078,7 +1078,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What became of the write. UNSPECIFIED for reads.
+     * Whether the write was applied. It is unspecified for reads.
      * </pre>
      *
      * <code>.kindred.v1.WriteOutcome write_outcome = 2 [json_name = "writeOutcome"];</code>
@@ -1095,7 +1095,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What became of the write. UNSPECIFIED for reads.
+     * Whether the write was applied. It is unspecified for reads.
      * </pre>
      *
      * <code>.kindred.v1.WriteOutcome write_outcome = 2 [json_name = "writeOutcome"];</code>
@@ -1111,8 +1111,8 @@ private static final long serialVersionUID = 0L;
     private boolean safeToRetry_ ;
     /**
      * <pre>
-     * Whether the same message may be sent again without a second effect: always for reads and for
-     * writes that were not applied; for writes of unknown outcome only if they have a request_id.
+     * Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
+     * were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
      * </pre>
      *
      * <code>bool safe_to_retry = 3 [json_name = "safeToRetry"];</code>
@@ -1124,8 +1124,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether the same message may be sent again without a second effect: always for reads and for
-     * writes that were not applied; for writes of unknown outcome only if they have a request_id.
+     * Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
+     * were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
      * </pre>
      *
      * <code>bool safe_to_retry = 3 [json_name = "safeToRetry"];</code>
@@ -1141,8 +1141,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether the same message may be sent again without a second effect: always for reads and for
-     * writes that were not applied; for writes of unknown outcome only if they have a request_id.
+     * Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
+     * were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
      * </pre>
      *
      * <code>bool safe_to_retry = 3 [json_name = "safeToRetry"];</code>
@@ -1160,8 +1160,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> retryAfterBuilder_;
     /**
      * <pre>
-     * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-     * trying again at once is in order, or of no use.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+     * either you can retry immediately or retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1172,8 +1172,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-     * trying again at once is in order, or of no use.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+     * either you can retry immediately or retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1188,8 +1188,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-     * trying again at once is in order, or of no use.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+     * either you can retry immediately or retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1207,8 +1207,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-     * trying again at once is in order, or of no use.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+     * either you can retry immediately or retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1226,8 +1226,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-     * trying again at once is in order, or of no use.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+     * either you can retry immediately or retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1252,8 +1252,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-     * trying again at once is in order, or of no use.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+     * either you can retry immediately or retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1270,8 +1270,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-     * trying again at once is in order, or of no use.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+     * either you can retry immediately or retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1283,8 +1283,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-     * trying again at once is in order, or of no use.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+     * either you can retry immediately or retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1299,8 +1299,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-     * trying again at once is in order, or of no use.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+     * either you can retry immediately or retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1322,7 +1322,7 @@ private static final long serialVersionUID = 0L;
     private int required_ ;
     /**
      * <pre>
-     * How many replicas the level needs. 0: does not apply.
+     * The number of replicas that the consistency level requires, or 0 if not applicable.
      * </pre>
      *
      * <code>uint32 required = 5 [json_name = "required"];</code>
@@ -1334,7 +1334,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas the level needs. 0: does not apply.
+     * The number of replicas that the consistency level requires, or 0 if not applicable.
      * </pre>
      *
      * <code>uint32 required = 5 [json_name = "required"];</code>
@@ -1350,7 +1350,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas the level needs. 0: does not apply.
+     * The number of replicas that the consistency level requires, or 0 if not applicable.
      * </pre>
      *
      * <code>uint32 required = 5 [json_name = "required"];</code>
@@ -1366,7 +1366,7 @@ private static final long serialVersionUID = 0L;
     private int alive_ ;
     /**
      * <pre>
-     * How many replicas of the key were up, as the coordinator saw it.
+     * The number of the key's replicas that the coordinator considered up.
      * </pre>
      *
      * <code>uint32 alive = 6 [json_name = "alive"];</code>
@@ -1378,7 +1378,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas of the key were up, as the coordinator saw it.
+     * The number of the key's replicas that the coordinator considered up.
      * </pre>
      *
      * <code>uint32 alive = 6 [json_name = "alive"];</code>
@@ -1394,7 +1394,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas of the key were up, as the coordinator saw it.
+     * The number of the key's replicas that the coordinator considered up.
      * </pre>
      *
      * <code>uint32 alive = 6 [json_name = "alive"];</code>
@@ -1410,7 +1410,7 @@ private static final long serialVersionUID = 0L;
     private int answered_ ;
     /**
      * <pre>
-     * How many replicas had answered (reads) or acknowledged (writes).
+     * The number of replicas that had responded to the read or acknowledged the write.
      * </pre>
      *
      * <code>uint32 answered = 7 [json_name = "answered"];</code>
@@ -1422,7 +1422,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas had answered (reads) or acknowledged (writes).
+     * The number of replicas that had responded to the read or acknowledged the write.
      * </pre>
      *
      * <code>uint32 answered = 7 [json_name = "answered"];</code>
@@ -1438,7 +1438,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas had answered (reads) or acknowledged (writes).
+     * The number of replicas that had responded to the read or acknowledged the write.
      * </pre>
      *
      * <code>uint32 answered = 7 [json_name = "answered"];</code>
@@ -1465,7 +1465,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1479,7 +1479,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1493,7 +1493,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1507,7 +1507,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1526,7 +1526,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1544,7 +1544,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1562,7 +1562,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1581,7 +1581,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1599,7 +1599,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1617,7 +1617,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1636,7 +1636,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1653,7 +1653,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1670,7 +1670,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1681,7 +1681,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1695,7 +1695,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1710,7 +1710,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1721,7 +1721,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1733,7 +1733,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas that failed, and why; at most one entry for each replica.
+     * The replicas that failed, with at most one entry for each replica.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -1760,7 +1760,7 @@ private static final long serialVersionUID = 0L;
     private long topologyEpoch_ ;
     /**
      * <pre>
-     * The version of the cluster layout the coordinator used. 0: does not apply.
+     * The map version that the coordinator used, or 0 if not applicable.
      * </pre>
      *
      * <code>uint64 topology_epoch = 9 [json_name = "topologyEpoch"];</code>
@@ -1772,7 +1772,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The version of the cluster layout the coordinator used. 0: does not apply.
+     * The map version that the coordinator used, or 0 if not applicable.
      * </pre>
      *
      * <code>uint64 topology_epoch = 9 [json_name = "topologyEpoch"];</code>
@@ -1788,7 +1788,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The version of the cluster layout the coordinator used. 0: does not apply.
+     * The map version that the coordinator used, or 0 if not applicable.
      * </pre>
      *
      * <code>uint64 topology_epoch = 9 [json_name = "topologyEpoch"];</code>
@@ -1804,8 +1804,8 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * With TOO_MANY_SIBLINGS, CONFLICT and KEY_EXISTS: the context of what is stored, so that the
-     * client can resolve with a Put without another read. Else empty.
+     * The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
+     * It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
      * </pre>
      *
      * <code>bytes context = 10 [json_name = "context"];</code>
@@ -1817,8 +1817,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With TOO_MANY_SIBLINGS, CONFLICT and KEY_EXISTS: the context of what is stored, so that the
-     * client can resolve with a Put without another read. Else empty.
+     * The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
+     * It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
      * </pre>
      *
      * <code>bytes context = 10 [json_name = "context"];</code>
@@ -1834,8 +1834,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With TOO_MANY_SIBLINGS, CONFLICT and KEY_EXISTS: the context of what is stored, so that the
-     * client can resolve with a Put without another read. Else empty.
+     * The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
+     * It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
      * </pre>
      *
      * <code>bytes context = 10 [json_name = "context"];</code>
@@ -1851,9 +1851,9 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object field_ = "";
     /**
      * <pre>
-     * With INVALID_ARGUMENT, and RESOURCE_EXHAUSTED for a limit: the path of the field that was not
-     * accepted, for example "key.key" or "mutations[3].put.value.data". With PERMISSION_DENIED: the
-     * permission that the caller lacks, for example "write:carts". Else empty.
+     * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
+     * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
+     * `write:carts`. Otherwise it is empty.
      * </pre>
      *
      * <code>string field = 11 [json_name = "field"];</code>
@@ -1873,9 +1873,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With INVALID_ARGUMENT, and RESOURCE_EXHAUSTED for a limit: the path of the field that was not
-     * accepted, for example "key.key" or "mutations[3].put.value.data". With PERMISSION_DENIED: the
-     * permission that the caller lacks, for example "write:carts". Else empty.
+     * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
+     * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
+     * `write:carts`. Otherwise it is empty.
      * </pre>
      *
      * <code>string field = 11 [json_name = "field"];</code>
@@ -1896,9 +1896,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With INVALID_ARGUMENT, and RESOURCE_EXHAUSTED for a limit: the path of the field that was not
-     * accepted, for example "key.key" or "mutations[3].put.value.data". With PERMISSION_DENIED: the
-     * permission that the caller lacks, for example "write:carts". Else empty.
+     * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
+     * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
+     * `write:carts`. Otherwise it is empty.
      * </pre>
      *
      * <code>string field = 11 [json_name = "field"];</code>
@@ -1915,9 +1915,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With INVALID_ARGUMENT, and RESOURCE_EXHAUSTED for a limit: the path of the field that was not
-     * accepted, for example "key.key" or "mutations[3].put.value.data". With PERMISSION_DENIED: the
-     * permission that the caller lacks, for example "write:carts". Else empty.
+     * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
+     * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
+     * `write:carts`. Otherwise it is empty.
      * </pre>
      *
      * <code>string field = 11 [json_name = "field"];</code>
@@ -1931,9 +1931,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With INVALID_ARGUMENT, and RESOURCE_EXHAUSTED for a limit: the path of the field that was not
-     * accepted, for example "key.key" or "mutations[3].put.value.data". With PERMISSION_DENIED: the
-     * permission that the caller lacks, for example "write:carts". Else empty.
+     * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
+     * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
+     * `write:carts`. Otherwise it is empty.
      * </pre>
      *
      * <code>string field = 11 [json_name = "field"];</code>

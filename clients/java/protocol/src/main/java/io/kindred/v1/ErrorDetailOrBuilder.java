@@ -12,7 +12,7 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * Why the call failed.
+   * The cause of the failure.
    * </pre>
    *
    * <code>.kindred.v1.ErrorReason reason = 1 [json_name = "reason"];</code>
@@ -21,7 +21,7 @@ public interface ErrorDetailOrBuilder extends
   int getReasonValue();
   /**
    * <pre>
-   * Why the call failed.
+   * The cause of the failure.
    * </pre>
    *
    * <code>.kindred.v1.ErrorReason reason = 1 [json_name = "reason"];</code>
@@ -31,7 +31,7 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * What became of the write. UNSPECIFIED for reads.
+   * Whether the write was applied. It is unspecified for reads.
    * </pre>
    *
    * <code>.kindred.v1.WriteOutcome write_outcome = 2 [json_name = "writeOutcome"];</code>
@@ -40,7 +40,7 @@ public interface ErrorDetailOrBuilder extends
   int getWriteOutcomeValue();
   /**
    * <pre>
-   * What became of the write. UNSPECIFIED for reads.
+   * Whether the write was applied. It is unspecified for reads.
    * </pre>
    *
    * <code>.kindred.v1.WriteOutcome write_outcome = 2 [json_name = "writeOutcome"];</code>
@@ -50,8 +50,8 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * Whether the same message may be sent again without a second effect: always for reads and for
-   * writes that were not applied; for writes of unknown outcome only if they have a request_id.
+   * Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
+   * were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
    * </pre>
    *
    * <code>bool safe_to_retry = 3 [json_name = "safeToRetry"];</code>
@@ -61,8 +61,8 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-   * trying again at once is in order, or of no use.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+   * either you can retry immediately or retrying won't help.
    * </pre>
    *
    * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -71,8 +71,8 @@ public interface ErrorDetailOrBuilder extends
   boolean hasRetryAfter();
   /**
    * <pre>
-   * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-   * trying again at once is in order, or of no use.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+   * either you can retry immediately or retrying won't help.
    * </pre>
    *
    * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -81,8 +81,8 @@ public interface ErrorDetailOrBuilder extends
   com.google.protobuf.Duration getRetryAfter();
   /**
    * <pre>
-   * How long to wait before trying again. Sent also as the trailer `grpc-retry-pushback-ms`. Unset:
-   * trying again at once is in order, or of no use.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
+   * either you can retry immediately or retrying won't help.
    * </pre>
    *
    * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -91,7 +91,7 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * How many replicas the level needs. 0: does not apply.
+   * The number of replicas that the consistency level requires, or 0 if not applicable.
    * </pre>
    *
    * <code>uint32 required = 5 [json_name = "required"];</code>
@@ -101,7 +101,7 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * How many replicas of the key were up, as the coordinator saw it.
+   * The number of the key's replicas that the coordinator considered up.
    * </pre>
    *
    * <code>uint32 alive = 6 [json_name = "alive"];</code>
@@ -111,7 +111,7 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * How many replicas had answered (reads) or acknowledged (writes).
+   * The number of replicas that had responded to the read or acknowledged the write.
    * </pre>
    *
    * <code>uint32 answered = 7 [json_name = "answered"];</code>
@@ -121,7 +121,7 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * The replicas that failed, and why; at most one entry for each replica.
+   * The replicas that failed, with at most one entry for each replica.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -130,7 +130,7 @@ public interface ErrorDetailOrBuilder extends
       getFailuresList();
   /**
    * <pre>
-   * The replicas that failed, and why; at most one entry for each replica.
+   * The replicas that failed, with at most one entry for each replica.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -138,7 +138,7 @@ public interface ErrorDetailOrBuilder extends
   io.kindred.v1.ReplicaFailure getFailures(int index);
   /**
    * <pre>
-   * The replicas that failed, and why; at most one entry for each replica.
+   * The replicas that failed, with at most one entry for each replica.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -146,7 +146,7 @@ public interface ErrorDetailOrBuilder extends
   int getFailuresCount();
   /**
    * <pre>
-   * The replicas that failed, and why; at most one entry for each replica.
+   * The replicas that failed, with at most one entry for each replica.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -155,7 +155,7 @@ public interface ErrorDetailOrBuilder extends
       getFailuresOrBuilderList();
   /**
    * <pre>
-   * The replicas that failed, and why; at most one entry for each replica.
+   * The replicas that failed, with at most one entry for each replica.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaFailure failures = 8 [json_name = "failures"];</code>
@@ -165,7 +165,7 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * The version of the cluster layout the coordinator used. 0: does not apply.
+   * The map version that the coordinator used, or 0 if not applicable.
    * </pre>
    *
    * <code>uint64 topology_epoch = 9 [json_name = "topologyEpoch"];</code>
@@ -175,8 +175,8 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * With TOO_MANY_SIBLINGS, CONFLICT and KEY_EXISTS: the context of what is stored, so that the
-   * client can resolve with a Put without another read. Else empty.
+   * The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
+   * It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
    * </pre>
    *
    * <code>bytes context = 10 [json_name = "context"];</code>
@@ -186,9 +186,9 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * With INVALID_ARGUMENT, and RESOURCE_EXHAUSTED for a limit: the path of the field that was not
-   * accepted, for example "key.key" or "mutations[3].put.value.data". With PERMISSION_DENIED: the
-   * permission that the caller lacks, for example "write:carts". Else empty.
+   * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
+   * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
+   * `write:carts`. Otherwise it is empty.
    * </pre>
    *
    * <code>string field = 11 [json_name = "field"];</code>
@@ -197,9 +197,9 @@ public interface ErrorDetailOrBuilder extends
   java.lang.String getField();
   /**
    * <pre>
-   * With INVALID_ARGUMENT, and RESOURCE_EXHAUSTED for a limit: the path of the field that was not
-   * accepted, for example "key.key" or "mutations[3].put.value.data". With PERMISSION_DENIED: the
-   * permission that the caller lacks, for example "write:carts". Else empty.
+   * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
+   * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
+   * `write:carts`. Otherwise it is empty.
    * </pre>
    *
    * <code>string field = 11 [json_name = "field"];</code>

@@ -7,9 +7,10 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Why a call failed. The gRPC code says what class of failure it is, the reason says which one.
- * Where another attempt of the same write may have been applied (the client's gRPC library sent it
- * again by itself), what is said to be NOT_APPLIED here is UNKNOWN, and the code ABORTED.
+ * The specific cause of a failure. The gRPC status code gives only the class of the failure.
+ *
+ * If the client's gRPC library retried a write automatically, an earlier attempt may have been applied. A failure that
+ * would otherwise have the outcome `NOT_APPLIED` then has the outcome `UNKNOWN` and the code `ABORTED`.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.ErrorReason}
@@ -19,7 +20,7 @@ public enum ErrorReason
     implements com.google.protobuf.ProtocolMessageEnum {
   /**
    * <pre>
-   * Unknown, or of a later version of the server: go by the gRPC code.
+   * The reason is unknown or was added in a later server release. Use the gRPC status code instead.
    * </pre>
    *
    * <code>ERROR_REASON_UNSPECIFIED = 0;</code>
@@ -27,8 +28,8 @@ public enum ErrorReason
   ERROR_REASON_UNSPECIFIED(0),
   /**
    * <pre>
-   * UNAVAILABLE. Too few replicas are up for the level. Known before anything was sent: nothing was
-   * written. See ErrorDetail.required and ErrorDetail.alive.
+   * Too few replicas are up to meet the consistency level. The request was not sent to any replica, so nothing was
+   * written. See `ErrorDetail.required` and `ErrorDetail.alive`. Code: `UNAVAILABLE`.
    * </pre>
    *
    * <code>ERROR_REASON_NOT_ENOUGH_REPLICAS = 1;</code>
@@ -36,8 +37,8 @@ public enum ErrorReason
   ERROR_REASON_NOT_ENOUGH_REPLICAS(1),
   /**
    * <pre>
-   * DEADLINE_EXCEEDED. The replicas were asked, and too few answered in time. A write may have
-   * happened. See ErrorDetail.required and ErrorDetail.answered.
+   * Too few replicas responded before the deadline. A write may have been applied. See `ErrorDetail.required` and
+   * `ErrorDetail.answered`. Code: `DEADLINE_EXCEEDED`.
    * </pre>
    *
    * <code>ERROR_REASON_QUORUM_TIMEOUT = 2;</code>
@@ -45,8 +46,8 @@ public enum ErrorReason
   ERROR_REASON_QUORUM_TIMEOUT(2),
   /**
    * <pre>
-   * ABORTED. So many replicas failed that the level cannot be met any more. A write may have
-   * happened. See ErrorDetail.failures.
+   * So many replicas failed that the consistency level can't be met. A write may have been applied. See
+   * `ErrorDetail.failures`. Code: `ABORTED`.
    * </pre>
    *
    * <code>ERROR_REASON_REPLICA_FAILURE = 3;</code>
@@ -54,7 +55,8 @@ public enum ErrorReason
   ERROR_REASON_REPLICA_FAILURE(3),
   /**
    * <pre>
-   * UNAVAILABLE. No replica that answered knows ReadOptions.min_context, or too few answered to know all that an Update has to see first.
+   * None of the responding replicas has the state that `ReadOptions.min_context` requires, or too few replicas
+   * responded to an update that must read the current state first. Code: `UNAVAILABLE`.
    * </pre>
    *
    * <code>ERROR_REASON_CONTEXT_NOT_REACHED = 4;</code>
@@ -62,7 +64,7 @@ public enum ErrorReason
   ERROR_REASON_CONTEXT_NOT_REACHED(4),
   /**
    * <pre>
-   * INVALID_ARGUMENT. A context is damaged, too long, or of another key or another cluster.
+   * A context is corrupt, is too long, or belongs to another key or cluster. Code: `INVALID_ARGUMENT`.
    * </pre>
    *
    * <code>ERROR_REASON_CONTEXT_INVALID = 5;</code>
@@ -70,9 +72,8 @@ public enum ErrorReason
   ERROR_REASON_CONTEXT_INVALID(5),
   /**
    * <pre>
-   * FAILED_PRECONDITION. The key holds several versions and the caller asked for one
-   * (CONFLICT_MODE_FAIL, Touch), or holds one that the context of a Touch does not cover. See
-   * ErrorDetail.context.
+   * The key has siblings but the request requires a single version (`CONFLICT_MODE_FAIL` or `Touch`), or the key has a
+   * version that the context of a touch doesn't cover. See `ErrorDetail.context`. Code: `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_CONFLICT = 6;</code>
@@ -80,8 +81,9 @@ public enum ErrorReason
   ERROR_REASON_CONFLICT(6),
   /**
    * <pre>
-   * FAILED_PRECONDITION. The write would add a version to a key that holds Bucket.max_siblings
-   * already. Read, merge, and put with the context of ErrorDetail.context: that is never refused.
+   * The write would add a sibling to a key that already has `Bucket.max_siblings` siblings. Read the key, merge the
+   * siblings, and write the result with `ErrorDetail.context`. The sibling limit never rejects such a write. Code:
+   * `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_TOO_MANY_SIBLINGS = 7;</code>
@@ -89,8 +91,8 @@ public enum ErrorReason
   ERROR_REASON_TOO_MANY_SIBLINGS(7),
   /**
    * <pre>
-   * FAILED_PRECONDITION. A Put to a key whose value merges by itself, or an Update of a key that holds a plain value. Delete the key first.
-   * See ErrorDetail.context.
+   * A put targeted a CRDT, or an update targeted a plain value. Delete the key first. See `ErrorDetail.context`. Code:
+   * `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_TYPE_MISMATCH = 8;</code>
@@ -98,7 +100,7 @@ public enum ErrorReason
   ERROR_REASON_TYPE_MISMATCH(8),
   /**
    * <pre>
-   * INVALID_ARGUMENT. WriteOptions.request_id was used before for a write with another body.
+   * `WriteOptions.request_id` was already used for a different write. Code: `INVALID_ARGUMENT`.
    * </pre>
    *
    * <code>ERROR_REASON_REQUEST_ID_REUSED = 9;</code>
@@ -106,8 +108,8 @@ public enum ErrorReason
   ERROR_REASON_REQUEST_ID_REUSED(9),
   /**
    * <pre>
-   * INVALID_ARGUMENT. Something exceeds its limit, which ErrorDetail.field names.
-   * RESOURCE_EXHAUSTED if it is the stored record, with all siblings, that would exceed 8 MiB, or if a value that merges by itself would have
+   * The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. The code is
+   * `RESOURCE_EXHAUSTED` instead if the stored record with all its siblings would exceed 8 MiB, or if a CRDT would have
    * more members and fields than the configuration allows.
    * </pre>
    *
@@ -116,7 +118,7 @@ public enum ErrorReason
   ERROR_REASON_TOO_LARGE(10),
   /**
    * <pre>
-   * RESOURCE_EXHAUSTED. The node has as much work as it accepts. Wait ErrorDetail.retry_after.
+   * The node can't accept more work. Wait for `ErrorDetail.retry_after` before you retry. Code: `RESOURCE_EXHAUSTED`.
    * </pre>
    *
    * <code>ERROR_REASON_NODE_OVERLOADED = 13;</code>
@@ -124,8 +126,8 @@ public enum ErrorReason
   ERROR_REASON_NODE_OVERLOADED(13),
   /**
    * <pre>
-   * RESOURCE_EXHAUSTED if nothing was written, else ABORTED. The node's disk is full; it accepts no
-   * writes.
+   * The node rejects writes because its disk is full. Code: `RESOURCE_EXHAUSTED` if nothing was written, and `ABORTED`
+   * otherwise.
    * </pre>
    *
    * <code>ERROR_REASON_DISK_FULL = 14;</code>
@@ -133,7 +135,8 @@ public enum ErrorReason
   ERROR_REASON_DISK_FULL(14),
   /**
    * <pre>
-   * ABORTED. Another node took the lead of a linearizable key while the write was under way. The write may have happened.
+   * The leader of a linearizable key changed while the write was in flight. The write may have been applied. Code:
+   * `ABORTED`.
    * </pre>
    *
    * <code>ERROR_REASON_CONTENTION = 15;</code>
@@ -141,7 +144,8 @@ public enum ErrorReason
   ERROR_REASON_CONTENTION(15),
   /**
    * <pre>
-   * FAILED_PRECONDITION. BLIND_WRITE_REJECT, and the key holds a value. See ErrorDetail.context.
+   * The write used `BLIND_WRITE_REJECT`, and the key has a value. See `ErrorDetail.context`. Code:
+   * `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_KEY_EXISTS = 20;</code>
@@ -149,7 +153,7 @@ public enum ErrorReason
   ERROR_REASON_KEY_EXISTS(20),
   /**
    * <pre>
-   * INVALID_ARGUMENT. Any other argument that is not allowed; ErrorDetail.field names it.
+   * The field named in `ErrorDetail.field` is invalid, and no more specific reason applies. Code: `INVALID_ARGUMENT`.
    * </pre>
    *
    * <code>ERROR_REASON_INVALID_REQUEST = 21;</code>
@@ -157,7 +161,7 @@ public enum ErrorReason
   ERROR_REASON_INVALID_REQUEST(21),
   /**
    * <pre>
-   * NOT_FOUND. The cluster's configuration has no bucket of this name.
+   * The bucket doesn't exist. Code: `NOT_FOUND`.
    * </pre>
    *
    * <code>ERROR_REASON_BUCKET_UNKNOWN = 22;</code>
@@ -165,7 +169,7 @@ public enum ErrorReason
   ERROR_REASON_BUCKET_UNKNOWN(22),
   /**
    * <pre>
-   * UNAVAILABLE. The node is shutting down and takes no new calls. Ask another node.
+   * The node is shutting down and doesn't accept new calls. Use another node. Code: `UNAVAILABLE`.
    * </pre>
    *
    * <code>ERROR_REASON_NODE_DRAINING = 23;</code>
@@ -173,8 +177,8 @@ public enum ErrorReason
   ERROR_REASON_NODE_DRAINING(23),
   /**
    * <pre>
-   * UNAVAILABLE if nothing was written, else ABORTED. A disk operation failed, or what is stored is
-   * damaged.
+   * A disk operation failed, or the stored record is corrupt. Code: `UNAVAILABLE` if nothing was written, and `ABORTED`
+   * otherwise.
    * </pre>
    *
    * <code>ERROR_REASON_STORAGE_FAILED = 24;</code>
@@ -182,9 +186,8 @@ public enum ErrorReason
   ERROR_REASON_STORAGE_FAILED(24),
   /**
    * <pre>
-   * ABORTED. The header `grpc-previous-rpc-attempts` says that the client's gRPC library sent this
-   * write again by itself, and it has no request_id. This attempt was not carried out; the one before
-   * it may have been.
+   * The `grpc-previous-rpc-attempts` header shows that the client's gRPC library automatically retried a write that has
+   * no request ID. This attempt was not executed, but an earlier one may have been applied. Code: `ABORTED`.
    * </pre>
    *
    * <code>ERROR_REASON_RETRY_UNSAFE = 25;</code>
@@ -192,7 +195,8 @@ public enum ErrorReason
   ERROR_REASON_RETRY_UNSAFE(25),
   /**
    * <pre>
-   * NOT_FOUND. The node remembers no operation of this id: it never had one, has forgotten it, or has been started again since.
+   * The node has no long-running operation with this ID. The operation never existed, is too old, or started before the
+   * node restarted. Code: `NOT_FOUND`.
    * </pre>
    *
    * <code>ERROR_REASON_OPERATION_UNKNOWN = 26;</code>
@@ -200,7 +204,8 @@ public enum ErrorReason
   ERROR_REASON_OPERATION_UNKNOWN(26),
   /**
    * <pre>
-   * FAILED_PRECONDITION. An operation of this kind runs on the node already, and only one may. Wait for it, or cancel it.
+   * The node is already running an operation of this kind, and allows only one at a time. Wait for that operation or
+   * cancel it. Code: `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_OPERATION_RUNNING = 27;</code>
@@ -208,7 +213,8 @@ public enum ErrorReason
   ERROR_REASON_OPERATION_RUNNING(27),
   /**
    * <pre>
-   * FAILED_PRECONDITION. Not every member of the cluster can store this yet: some are down, or have an earlier release. The message names them.
+   * Some members can't store this kind of data yet, because they are down or run an earlier release. The error message
+   * lists them. Code: `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_NOT_READY = 28;</code>
@@ -216,7 +222,8 @@ public enum ErrorReason
   ERROR_REASON_NOT_READY(28),
   /**
    * <pre>
-   * INVALID_ARGUMENT. A resume token is damaged, or belongs to a request for something else or to another cluster. Begin again without one.
+   * A resume token is corrupt, or belongs to a different request or cluster. Start again without a token. Code:
+   * `INVALID_ARGUMENT`.
    * </pre>
    *
    * <code>ERROR_REASON_RESUME_INVALID = 29;</code>
@@ -224,8 +231,8 @@ public enum ErrorReason
   ERROR_REASON_RESUME_INVALID(29),
   /**
    * <pre>
-   * ABORTED. A retried write to a linearizable key does nothing now. The key was written since, and nobody remembers whether an earlier
-   * attempt was part of that. Read the key.
+   * A retried write to a linearizable key was not executed. The key has been written since, and Kindred can no longer
+   * tell whether an earlier attempt was applied. Read the key to find its state. Code: `ABORTED`.
    * </pre>
    *
    * <code>ERROR_REASON_REQUEST_FORGOTTEN = 30;</code>
@@ -233,8 +240,9 @@ public enum ErrorReason
   ERROR_REASON_REQUEST_FORGOTTEN(30),
   /**
    * <pre>
-   * FAILED_PRECONDITION. The counter does not know RunningTotal.writer_id: the key was deleted, or more clients count than it remembers. This
-   * attempt did nothing. ABORTED for a retry, because an earlier attempt may have counted before. Ask for a new writer_id.
+   * The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
+   * than it can remember. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`, or
+   * `ABORTED` for a retry, because an earlier attempt may have been counted.
    * </pre>
    *
    * <code>ERROR_REASON_WRITER_EXPIRED = 31;</code>
@@ -254,7 +262,7 @@ public enum ErrorReason
   }
   /**
    * <pre>
-   * Unknown, or of a later version of the server: go by the gRPC code.
+   * The reason is unknown or was added in a later server release. Use the gRPC status code instead.
    * </pre>
    *
    * <code>ERROR_REASON_UNSPECIFIED = 0;</code>
@@ -262,8 +270,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_UNSPECIFIED_VALUE = 0;
   /**
    * <pre>
-   * UNAVAILABLE. Too few replicas are up for the level. Known before anything was sent: nothing was
-   * written. See ErrorDetail.required and ErrorDetail.alive.
+   * Too few replicas are up to meet the consistency level. The request was not sent to any replica, so nothing was
+   * written. See `ErrorDetail.required` and `ErrorDetail.alive`. Code: `UNAVAILABLE`.
    * </pre>
    *
    * <code>ERROR_REASON_NOT_ENOUGH_REPLICAS = 1;</code>
@@ -271,8 +279,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_NOT_ENOUGH_REPLICAS_VALUE = 1;
   /**
    * <pre>
-   * DEADLINE_EXCEEDED. The replicas were asked, and too few answered in time. A write may have
-   * happened. See ErrorDetail.required and ErrorDetail.answered.
+   * Too few replicas responded before the deadline. A write may have been applied. See `ErrorDetail.required` and
+   * `ErrorDetail.answered`. Code: `DEADLINE_EXCEEDED`.
    * </pre>
    *
    * <code>ERROR_REASON_QUORUM_TIMEOUT = 2;</code>
@@ -280,8 +288,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_QUORUM_TIMEOUT_VALUE = 2;
   /**
    * <pre>
-   * ABORTED. So many replicas failed that the level cannot be met any more. A write may have
-   * happened. See ErrorDetail.failures.
+   * So many replicas failed that the consistency level can't be met. A write may have been applied. See
+   * `ErrorDetail.failures`. Code: `ABORTED`.
    * </pre>
    *
    * <code>ERROR_REASON_REPLICA_FAILURE = 3;</code>
@@ -289,7 +297,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_REPLICA_FAILURE_VALUE = 3;
   /**
    * <pre>
-   * UNAVAILABLE. No replica that answered knows ReadOptions.min_context, or too few answered to know all that an Update has to see first.
+   * None of the responding replicas has the state that `ReadOptions.min_context` requires, or too few replicas
+   * responded to an update that must read the current state first. Code: `UNAVAILABLE`.
    * </pre>
    *
    * <code>ERROR_REASON_CONTEXT_NOT_REACHED = 4;</code>
@@ -297,7 +306,7 @@ public enum ErrorReason
   public static final int ERROR_REASON_CONTEXT_NOT_REACHED_VALUE = 4;
   /**
    * <pre>
-   * INVALID_ARGUMENT. A context is damaged, too long, or of another key or another cluster.
+   * A context is corrupt, is too long, or belongs to another key or cluster. Code: `INVALID_ARGUMENT`.
    * </pre>
    *
    * <code>ERROR_REASON_CONTEXT_INVALID = 5;</code>
@@ -305,9 +314,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_CONTEXT_INVALID_VALUE = 5;
   /**
    * <pre>
-   * FAILED_PRECONDITION. The key holds several versions and the caller asked for one
-   * (CONFLICT_MODE_FAIL, Touch), or holds one that the context of a Touch does not cover. See
-   * ErrorDetail.context.
+   * The key has siblings but the request requires a single version (`CONFLICT_MODE_FAIL` or `Touch`), or the key has a
+   * version that the context of a touch doesn't cover. See `ErrorDetail.context`. Code: `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_CONFLICT = 6;</code>
@@ -315,8 +323,9 @@ public enum ErrorReason
   public static final int ERROR_REASON_CONFLICT_VALUE = 6;
   /**
    * <pre>
-   * FAILED_PRECONDITION. The write would add a version to a key that holds Bucket.max_siblings
-   * already. Read, merge, and put with the context of ErrorDetail.context: that is never refused.
+   * The write would add a sibling to a key that already has `Bucket.max_siblings` siblings. Read the key, merge the
+   * siblings, and write the result with `ErrorDetail.context`. The sibling limit never rejects such a write. Code:
+   * `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_TOO_MANY_SIBLINGS = 7;</code>
@@ -324,8 +333,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_TOO_MANY_SIBLINGS_VALUE = 7;
   /**
    * <pre>
-   * FAILED_PRECONDITION. A Put to a key whose value merges by itself, or an Update of a key that holds a plain value. Delete the key first.
-   * See ErrorDetail.context.
+   * A put targeted a CRDT, or an update targeted a plain value. Delete the key first. See `ErrorDetail.context`. Code:
+   * `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_TYPE_MISMATCH = 8;</code>
@@ -333,7 +342,7 @@ public enum ErrorReason
   public static final int ERROR_REASON_TYPE_MISMATCH_VALUE = 8;
   /**
    * <pre>
-   * INVALID_ARGUMENT. WriteOptions.request_id was used before for a write with another body.
+   * `WriteOptions.request_id` was already used for a different write. Code: `INVALID_ARGUMENT`.
    * </pre>
    *
    * <code>ERROR_REASON_REQUEST_ID_REUSED = 9;</code>
@@ -341,8 +350,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_REQUEST_ID_REUSED_VALUE = 9;
   /**
    * <pre>
-   * INVALID_ARGUMENT. Something exceeds its limit, which ErrorDetail.field names.
-   * RESOURCE_EXHAUSTED if it is the stored record, with all siblings, that would exceed 8 MiB, or if a value that merges by itself would have
+   * The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. The code is
+   * `RESOURCE_EXHAUSTED` instead if the stored record with all its siblings would exceed 8 MiB, or if a CRDT would have
    * more members and fields than the configuration allows.
    * </pre>
    *
@@ -351,7 +360,7 @@ public enum ErrorReason
   public static final int ERROR_REASON_TOO_LARGE_VALUE = 10;
   /**
    * <pre>
-   * RESOURCE_EXHAUSTED. The node has as much work as it accepts. Wait ErrorDetail.retry_after.
+   * The node can't accept more work. Wait for `ErrorDetail.retry_after` before you retry. Code: `RESOURCE_EXHAUSTED`.
    * </pre>
    *
    * <code>ERROR_REASON_NODE_OVERLOADED = 13;</code>
@@ -359,8 +368,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_NODE_OVERLOADED_VALUE = 13;
   /**
    * <pre>
-   * RESOURCE_EXHAUSTED if nothing was written, else ABORTED. The node's disk is full; it accepts no
-   * writes.
+   * The node rejects writes because its disk is full. Code: `RESOURCE_EXHAUSTED` if nothing was written, and `ABORTED`
+   * otherwise.
    * </pre>
    *
    * <code>ERROR_REASON_DISK_FULL = 14;</code>
@@ -368,7 +377,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_DISK_FULL_VALUE = 14;
   /**
    * <pre>
-   * ABORTED. Another node took the lead of a linearizable key while the write was under way. The write may have happened.
+   * The leader of a linearizable key changed while the write was in flight. The write may have been applied. Code:
+   * `ABORTED`.
    * </pre>
    *
    * <code>ERROR_REASON_CONTENTION = 15;</code>
@@ -376,7 +386,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_CONTENTION_VALUE = 15;
   /**
    * <pre>
-   * FAILED_PRECONDITION. BLIND_WRITE_REJECT, and the key holds a value. See ErrorDetail.context.
+   * The write used `BLIND_WRITE_REJECT`, and the key has a value. See `ErrorDetail.context`. Code:
+   * `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_KEY_EXISTS = 20;</code>
@@ -384,7 +395,7 @@ public enum ErrorReason
   public static final int ERROR_REASON_KEY_EXISTS_VALUE = 20;
   /**
    * <pre>
-   * INVALID_ARGUMENT. Any other argument that is not allowed; ErrorDetail.field names it.
+   * The field named in `ErrorDetail.field` is invalid, and no more specific reason applies. Code: `INVALID_ARGUMENT`.
    * </pre>
    *
    * <code>ERROR_REASON_INVALID_REQUEST = 21;</code>
@@ -392,7 +403,7 @@ public enum ErrorReason
   public static final int ERROR_REASON_INVALID_REQUEST_VALUE = 21;
   /**
    * <pre>
-   * NOT_FOUND. The cluster's configuration has no bucket of this name.
+   * The bucket doesn't exist. Code: `NOT_FOUND`.
    * </pre>
    *
    * <code>ERROR_REASON_BUCKET_UNKNOWN = 22;</code>
@@ -400,7 +411,7 @@ public enum ErrorReason
   public static final int ERROR_REASON_BUCKET_UNKNOWN_VALUE = 22;
   /**
    * <pre>
-   * UNAVAILABLE. The node is shutting down and takes no new calls. Ask another node.
+   * The node is shutting down and doesn't accept new calls. Use another node. Code: `UNAVAILABLE`.
    * </pre>
    *
    * <code>ERROR_REASON_NODE_DRAINING = 23;</code>
@@ -408,8 +419,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_NODE_DRAINING_VALUE = 23;
   /**
    * <pre>
-   * UNAVAILABLE if nothing was written, else ABORTED. A disk operation failed, or what is stored is
-   * damaged.
+   * A disk operation failed, or the stored record is corrupt. Code: `UNAVAILABLE` if nothing was written, and `ABORTED`
+   * otherwise.
    * </pre>
    *
    * <code>ERROR_REASON_STORAGE_FAILED = 24;</code>
@@ -417,9 +428,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_STORAGE_FAILED_VALUE = 24;
   /**
    * <pre>
-   * ABORTED. The header `grpc-previous-rpc-attempts` says that the client's gRPC library sent this
-   * write again by itself, and it has no request_id. This attempt was not carried out; the one before
-   * it may have been.
+   * The `grpc-previous-rpc-attempts` header shows that the client's gRPC library automatically retried a write that has
+   * no request ID. This attempt was not executed, but an earlier one may have been applied. Code: `ABORTED`.
    * </pre>
    *
    * <code>ERROR_REASON_RETRY_UNSAFE = 25;</code>
@@ -427,7 +437,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_RETRY_UNSAFE_VALUE = 25;
   /**
    * <pre>
-   * NOT_FOUND. The node remembers no operation of this id: it never had one, has forgotten it, or has been started again since.
+   * The node has no long-running operation with this ID. The operation never existed, is too old, or started before the
+   * node restarted. Code: `NOT_FOUND`.
    * </pre>
    *
    * <code>ERROR_REASON_OPERATION_UNKNOWN = 26;</code>
@@ -435,7 +446,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_OPERATION_UNKNOWN_VALUE = 26;
   /**
    * <pre>
-   * FAILED_PRECONDITION. An operation of this kind runs on the node already, and only one may. Wait for it, or cancel it.
+   * The node is already running an operation of this kind, and allows only one at a time. Wait for that operation or
+   * cancel it. Code: `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_OPERATION_RUNNING = 27;</code>
@@ -443,7 +455,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_OPERATION_RUNNING_VALUE = 27;
   /**
    * <pre>
-   * FAILED_PRECONDITION. Not every member of the cluster can store this yet: some are down, or have an earlier release. The message names them.
+   * Some members can't store this kind of data yet, because they are down or run an earlier release. The error message
+   * lists them. Code: `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_NOT_READY = 28;</code>
@@ -451,7 +464,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_NOT_READY_VALUE = 28;
   /**
    * <pre>
-   * INVALID_ARGUMENT. A resume token is damaged, or belongs to a request for something else or to another cluster. Begin again without one.
+   * A resume token is corrupt, or belongs to a different request or cluster. Start again without a token. Code:
+   * `INVALID_ARGUMENT`.
    * </pre>
    *
    * <code>ERROR_REASON_RESUME_INVALID = 29;</code>
@@ -459,8 +473,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_RESUME_INVALID_VALUE = 29;
   /**
    * <pre>
-   * ABORTED. A retried write to a linearizable key does nothing now. The key was written since, and nobody remembers whether an earlier
-   * attempt was part of that. Read the key.
+   * A retried write to a linearizable key was not executed. The key has been written since, and Kindred can no longer
+   * tell whether an earlier attempt was applied. Read the key to find its state. Code: `ABORTED`.
    * </pre>
    *
    * <code>ERROR_REASON_REQUEST_FORGOTTEN = 30;</code>
@@ -468,8 +482,9 @@ public enum ErrorReason
   public static final int ERROR_REASON_REQUEST_FORGOTTEN_VALUE = 30;
   /**
    * <pre>
-   * FAILED_PRECONDITION. The counter does not know RunningTotal.writer_id: the key was deleted, or more clients count than it remembers. This
-   * attempt did nothing. ABORTED for a retry, because an earlier attempt may have counted before. Ask for a new writer_id.
+   * The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
+   * than it can remember. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`, or
+   * `ABORTED` for a retry, because an earlier attempt may have been counted.
    * </pre>
    *
    * <code>ERROR_REASON_WRITER_EXPIRED = 31;</code>

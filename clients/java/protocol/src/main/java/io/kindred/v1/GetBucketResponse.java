@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * One bucket.
+ * The requested bucket.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.GetBucketResponse}
@@ -57,7 +57,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Bucket bucket_;
   /**
    * <pre>
-   * The bucket.
+   * The bucket and its settings.
    * </pre>
    *
    * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -69,7 +69,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The bucket.
+   * The bucket and its settings.
    * </pre>
    *
    * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -81,7 +81,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The bucket.
+   * The bucket and its settings.
    * </pre>
    *
    * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -259,7 +259,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One bucket.
+   * The requested bucket.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.GetBucketResponse}
@@ -417,7 +417,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Bucket, io.kindred.v1.Bucket.Builder, io.kindred.v1.BucketOrBuilder> bucketBuilder_;
     /**
      * <pre>
-     * The bucket.
+     * The bucket and its settings.
      * </pre>
      *
      * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -428,7 +428,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket.
+     * The bucket and its settings.
      * </pre>
      *
      * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -443,7 +443,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket.
+     * The bucket and its settings.
      * </pre>
      *
      * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -461,7 +461,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket.
+     * The bucket and its settings.
      * </pre>
      *
      * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -479,7 +479,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket.
+     * The bucket and its settings.
      * </pre>
      *
      * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -504,7 +504,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket.
+     * The bucket and its settings.
      * </pre>
      *
      * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -521,7 +521,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket.
+     * The bucket and its settings.
      * </pre>
      *
      * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -533,7 +533,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket.
+     * The bucket and its settings.
      * </pre>
      *
      * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -548,7 +548,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket.
+     * The bucket and its settings.
      * </pre>
      *
      * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>

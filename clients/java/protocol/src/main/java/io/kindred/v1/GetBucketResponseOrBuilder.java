@@ -12,7 +12,7 @@ public interface GetBucketResponseOrBuilder extends
 
   /**
    * <pre>
-   * The bucket.
+   * The bucket and its settings.
    * </pre>
    *
    * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -21,7 +21,7 @@ public interface GetBucketResponseOrBuilder extends
   boolean hasBucket();
   /**
    * <pre>
-   * The bucket.
+   * The bucket and its settings.
    * </pre>
    *
    * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>
@@ -30,7 +30,7 @@ public interface GetBucketResponseOrBuilder extends
   io.kindred.v1.Bucket getBucket();
   /**
    * <pre>
-   * The bucket.
+   * The bucket and its settings.
    * </pre>
    *
    * <code>.kindred.v1.Bucket bucket = 1 [json_name = "bucket"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks what the answering node is busy with.
+ * A request for the busiest keys and callers.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.GetHotSpotsRequest}
@@ -56,7 +56,7 @@ private static final long serialVersionUID = 0L;
   private int limit_ = 0;
   /**
    * <pre>
-   * How many of each kind: up to 100. 0: 10.
+   * The maximum number of entries in each list, up to 100. Default: 0, which means 10.
    * </pre>
    *
    * <code>uint32 limit = 1 [json_name = "limit"];</code>
@@ -230,7 +230,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks what the answering node is busy with.
+   * A request for the busiest keys and callers.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.GetHotSpotsRequest}
@@ -369,7 +369,7 @@ private static final long serialVersionUID = 0L;
     private int limit_ ;
     /**
      * <pre>
-     * How many of each kind: up to 100. 0: 10.
+     * The maximum number of entries in each list, up to 100. Default: 0, which means 10.
      * </pre>
      *
      * <code>uint32 limit = 1 [json_name = "limit"];</code>
@@ -381,7 +381,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many of each kind: up to 100. 0: 10.
+     * The maximum number of entries in each list, up to 100. Default: 0, which means 10.
      * </pre>
      *
      * <code>uint32 limit = 1 [json_name = "limit"];</code>
@@ -397,7 +397,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many of each kind: up to 100. 0: 10.
+     * The maximum number of entries in each list, up to 100. Default: 0, which means 10.
      * </pre>
      *
      * <code>uint32 limit = 1 [json_name = "limit"];</code>

@@ -12,7 +12,7 @@ public interface GetHotSpotsRequestOrBuilder extends
 
   /**
    * <pre>
-   * How many of each kind: up to 100. 0: 10.
+   * The maximum number of entries in each list, up to 100. Default: 0, which means 10.
    * </pre>
    *
    * <code>uint32 limit = 1 [json_name = "limit"];</code>

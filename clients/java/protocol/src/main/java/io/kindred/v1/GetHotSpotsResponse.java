@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What the answering node is busy with, by a sample of the operations that clients have asked it for.
+ * The busiest keys and callers, estimated from a sample of the client operations that the node received.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.GetHotSpotsResponse}
@@ -60,7 +60,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Duration period_;
   /**
    * <pre>
-   * How long it was looked at. Unset: ten seconds have not passed since the node began.
+   * The length of the sampling period. It is unset during the first ten seconds after the node starts.
    * </pre>
    *
    * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -72,7 +72,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long it was looked at. Unset: ten seconds have not passed since the node began.
+   * The length of the sampling period. It is unset during the first ten seconds after the node starts.
    * </pre>
    *
    * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -84,7 +84,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long it was looked at. Unset: ten seconds have not passed since the node began.
+   * The length of the sampling period. It is unset during the first ten seconds after the node starts.
    * </pre>
    *
    * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -98,7 +98,7 @@ private static final long serialVersionUID = 0L;
   private double operationsPerSecond_ = 0D;
   /**
    * <pre>
-   * All operations on keys, each second, about.
+   * The estimated rate of all operations on keys.
    * </pre>
    *
    * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -114,7 +114,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.HotKey> read_;
   /**
    * <pre>
-   * The keys that were read most, the most wanted one first.
+   * The most frequently read keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -125,7 +125,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys that were read most, the most wanted one first.
+   * The most frequently read keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -137,7 +137,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys that were read most, the most wanted one first.
+   * The most frequently read keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -148,7 +148,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys that were read most, the most wanted one first.
+   * The most frequently read keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -159,7 +159,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys that were read most, the most wanted one first.
+   * The most frequently read keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -175,7 +175,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.HotKey> written_;
   /**
    * <pre>
-   * The keys that were written most, likewise.
+   * The most frequently written keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -186,7 +186,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys that were written most, likewise.
+   * The most frequently written keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -198,7 +198,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys that were written most, likewise.
+   * The most frequently written keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -209,7 +209,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys that were written most, likewise.
+   * The most frequently written keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -220,7 +220,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys that were written most, likewise.
+   * The most frequently written keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -236,7 +236,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.HotCaller> callers_;
   /**
    * <pre>
-   * Who has asked for most.
+   * The callers that sent the most operations.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -247,7 +247,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Who has asked for most.
+   * The callers that sent the most operations.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -259,7 +259,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Who has asked for most.
+   * The callers that sent the most operations.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -270,7 +270,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Who has asked for most.
+   * The callers that sent the most operations.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -281,7 +281,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Who has asked for most.
+   * The callers that sent the most operations.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -527,7 +527,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What the answering node is busy with, by a sample of the operations that clients have asked it for.
+   * The busiest keys and callers, estimated from a sample of the client operations that the node received.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.GetHotSpotsResponse}
@@ -869,7 +869,7 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> periodBuilder_;
     /**
      * <pre>
-     * How long it was looked at. Unset: ten seconds have not passed since the node began.
+     * The length of the sampling period. It is unset during the first ten seconds after the node starts.
      * </pre>
      *
      * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -880,7 +880,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long it was looked at. Unset: ten seconds have not passed since the node began.
+     * The length of the sampling period. It is unset during the first ten seconds after the node starts.
      * </pre>
      *
      * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -895,7 +895,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long it was looked at. Unset: ten seconds have not passed since the node began.
+     * The length of the sampling period. It is unset during the first ten seconds after the node starts.
      * </pre>
      *
      * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -913,7 +913,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long it was looked at. Unset: ten seconds have not passed since the node began.
+     * The length of the sampling period. It is unset during the first ten seconds after the node starts.
      * </pre>
      *
      * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -931,7 +931,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long it was looked at. Unset: ten seconds have not passed since the node began.
+     * The length of the sampling period. It is unset during the first ten seconds after the node starts.
      * </pre>
      *
      * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -956,7 +956,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long it was looked at. Unset: ten seconds have not passed since the node began.
+     * The length of the sampling period. It is unset during the first ten seconds after the node starts.
      * </pre>
      *
      * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -973,7 +973,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long it was looked at. Unset: ten seconds have not passed since the node began.
+     * The length of the sampling period. It is unset during the first ten seconds after the node starts.
      * </pre>
      *
      * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -985,7 +985,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long it was looked at. Unset: ten seconds have not passed since the node began.
+     * The length of the sampling period. It is unset during the first ten seconds after the node starts.
      * </pre>
      *
      * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -1000,7 +1000,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long it was looked at. Unset: ten seconds have not passed since the node began.
+     * The length of the sampling period. It is unset during the first ten seconds after the node starts.
      * </pre>
      *
      * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -1022,7 +1022,7 @@ private static final long serialVersionUID = 0L;
     private double operationsPerSecond_ ;
     /**
      * <pre>
-     * All operations on keys, each second, about.
+     * The estimated rate of all operations on keys.
      * </pre>
      *
      * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -1034,7 +1034,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All operations on keys, each second, about.
+     * The estimated rate of all operations on keys.
      * </pre>
      *
      * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -1050,7 +1050,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All operations on keys, each second, about.
+     * The estimated rate of all operations on keys.
      * </pre>
      *
      * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -1077,7 +1077,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1091,7 +1091,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1105,7 +1105,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1119,7 +1119,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1138,7 +1138,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1156,7 +1156,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1174,7 +1174,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1193,7 +1193,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1211,7 +1211,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1229,7 +1229,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1248,7 +1248,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1265,7 +1265,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1282,7 +1282,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1293,7 +1293,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1307,7 +1307,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1322,7 +1322,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1333,7 +1333,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1345,7 +1345,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were read most, the most wanted one first.
+     * The most frequently read keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -1383,7 +1383,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1397,7 +1397,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1411,7 +1411,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1425,7 +1425,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1444,7 +1444,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1462,7 +1462,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1480,7 +1480,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1499,7 +1499,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1517,7 +1517,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1535,7 +1535,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1554,7 +1554,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1571,7 +1571,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1588,7 +1588,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1599,7 +1599,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1613,7 +1613,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1628,7 +1628,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1639,7 +1639,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1651,7 +1651,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that were written most, likewise.
+     * The most frequently written keys, busiest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -1689,7 +1689,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1703,7 +1703,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1717,7 +1717,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1731,7 +1731,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1750,7 +1750,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1768,7 +1768,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1786,7 +1786,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1805,7 +1805,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1823,7 +1823,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1841,7 +1841,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1860,7 +1860,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1877,7 +1877,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1894,7 +1894,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1905,7 +1905,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1919,7 +1919,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1934,7 +1934,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1945,7 +1945,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -1957,7 +1957,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Who has asked for most.
+     * The callers that sent the most operations.
      * </pre>
      *
      * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>

@@ -12,7 +12,7 @@ public interface GetHotSpotsResponseOrBuilder extends
 
   /**
    * <pre>
-   * How long it was looked at. Unset: ten seconds have not passed since the node began.
+   * The length of the sampling period. It is unset during the first ten seconds after the node starts.
    * </pre>
    *
    * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -21,7 +21,7 @@ public interface GetHotSpotsResponseOrBuilder extends
   boolean hasPeriod();
   /**
    * <pre>
-   * How long it was looked at. Unset: ten seconds have not passed since the node began.
+   * The length of the sampling period. It is unset during the first ten seconds after the node starts.
    * </pre>
    *
    * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -30,7 +30,7 @@ public interface GetHotSpotsResponseOrBuilder extends
   com.google.protobuf.Duration getPeriod();
   /**
    * <pre>
-   * How long it was looked at. Unset: ten seconds have not passed since the node began.
+   * The length of the sampling period. It is unset during the first ten seconds after the node starts.
    * </pre>
    *
    * <code>.google.protobuf.Duration period = 1 [json_name = "period"];</code>
@@ -39,7 +39,7 @@ public interface GetHotSpotsResponseOrBuilder extends
 
   /**
    * <pre>
-   * All operations on keys, each second, about.
+   * The estimated rate of all operations on keys.
    * </pre>
    *
    * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -49,7 +49,7 @@ public interface GetHotSpotsResponseOrBuilder extends
 
   /**
    * <pre>
-   * The keys that were read most, the most wanted one first.
+   * The most frequently read keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -58,7 +58,7 @@ public interface GetHotSpotsResponseOrBuilder extends
       getReadList();
   /**
    * <pre>
-   * The keys that were read most, the most wanted one first.
+   * The most frequently read keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -66,7 +66,7 @@ public interface GetHotSpotsResponseOrBuilder extends
   io.kindred.v1.HotKey getRead(int index);
   /**
    * <pre>
-   * The keys that were read most, the most wanted one first.
+   * The most frequently read keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -74,7 +74,7 @@ public interface GetHotSpotsResponseOrBuilder extends
   int getReadCount();
   /**
    * <pre>
-   * The keys that were read most, the most wanted one first.
+   * The most frequently read keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -83,7 +83,7 @@ public interface GetHotSpotsResponseOrBuilder extends
       getReadOrBuilderList();
   /**
    * <pre>
-   * The keys that were read most, the most wanted one first.
+   * The most frequently read keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey read = 3 [json_name = "read"];</code>
@@ -93,7 +93,7 @@ public interface GetHotSpotsResponseOrBuilder extends
 
   /**
    * <pre>
-   * The keys that were written most, likewise.
+   * The most frequently written keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -102,7 +102,7 @@ public interface GetHotSpotsResponseOrBuilder extends
       getWrittenList();
   /**
    * <pre>
-   * The keys that were written most, likewise.
+   * The most frequently written keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -110,7 +110,7 @@ public interface GetHotSpotsResponseOrBuilder extends
   io.kindred.v1.HotKey getWritten(int index);
   /**
    * <pre>
-   * The keys that were written most, likewise.
+   * The most frequently written keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -118,7 +118,7 @@ public interface GetHotSpotsResponseOrBuilder extends
   int getWrittenCount();
   /**
    * <pre>
-   * The keys that were written most, likewise.
+   * The most frequently written keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -127,7 +127,7 @@ public interface GetHotSpotsResponseOrBuilder extends
       getWrittenOrBuilderList();
   /**
    * <pre>
-   * The keys that were written most, likewise.
+   * The most frequently written keys, busiest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotKey written = 4 [json_name = "written"];</code>
@@ -137,7 +137,7 @@ public interface GetHotSpotsResponseOrBuilder extends
 
   /**
    * <pre>
-   * Who has asked for most.
+   * The callers that sent the most operations.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -146,7 +146,7 @@ public interface GetHotSpotsResponseOrBuilder extends
       getCallersList();
   /**
    * <pre>
-   * Who has asked for most.
+   * The callers that sent the most operations.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -154,7 +154,7 @@ public interface GetHotSpotsResponseOrBuilder extends
   io.kindred.v1.HotCaller getCallers(int index);
   /**
    * <pre>
-   * Who has asked for most.
+   * The callers that sent the most operations.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -162,7 +162,7 @@ public interface GetHotSpotsResponseOrBuilder extends
   int getCallersCount();
   /**
    * <pre>
-   * Who has asked for most.
+   * The callers that sent the most operations.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>
@@ -171,7 +171,7 @@ public interface GetHotSpotsResponseOrBuilder extends
       getCallersOrBuilderList();
   /**
    * <pre>
-   * Who has asked for most.
+   * The callers that sent the most operations.
    * </pre>
    *
    * <code>repeated .kindred.v1.HotCaller callers = 5 [json_name = "callers"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks how the answering node is doing.
+ * A request for the status of the responding node.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.GetNodeStatusRequest}
@@ -199,7 +199,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks how the answering node is doing.
+   * A request for the status of the responding node.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.GetNodeStatusRequest}

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * How the answering node is doing.
+ * The status of the responding node.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.GetNodeStatusResponse}
@@ -71,7 +71,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Node node_;
   /**
    * <pre>
-   * The node itself.
+   * The responding node.
    * </pre>
    *
    * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -83,7 +83,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The node itself.
+   * The responding node.
    * </pre>
    *
    * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -95,7 +95,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The node itself.
+   * The responding node.
    * </pre>
    *
    * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -133,7 +133,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Its most telling figures, by name; names end in their unit. More are at /metrics.
+   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -154,7 +154,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Its most telling figures, by name; names end in their unit. More are at /metrics.
+   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -165,7 +165,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Its most telling figures, by name; names end in their unit. More are at /metrics.
+   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -181,7 +181,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Its most telling figures, by name; names end in their unit. More are at /metrics.
+   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -204,7 +204,7 @@ private static final long serialVersionUID = 0L;
       com.google.protobuf.LazyStringArrayList.emptyList();
   /**
    * <pre>
-   * What somebody should look at, one sentence each. Empty: nothing.
+   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -216,7 +216,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What somebody should look at, one sentence each. Empty: nothing.
+   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -227,7 +227,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What somebody should look at, one sentence each. Empty: nothing.
+   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -239,7 +239,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What somebody should look at, one sentence each. Empty: nothing.
+   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -458,7 +458,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How the answering node is doing.
+   * The status of the responding node.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.GetNodeStatusResponse}
@@ -676,7 +676,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Node, io.kindred.v1.Node.Builder, io.kindred.v1.NodeOrBuilder> nodeBuilder_;
     /**
      * <pre>
-     * The node itself.
+     * The responding node.
      * </pre>
      *
      * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -687,7 +687,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node itself.
+     * The responding node.
      * </pre>
      *
      * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -702,7 +702,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node itself.
+     * The responding node.
      * </pre>
      *
      * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -720,7 +720,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node itself.
+     * The responding node.
      * </pre>
      *
      * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -738,7 +738,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node itself.
+     * The responding node.
      * </pre>
      *
      * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -763,7 +763,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node itself.
+     * The responding node.
      * </pre>
      *
      * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -780,7 +780,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node itself.
+     * The responding node.
      * </pre>
      *
      * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -792,7 +792,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node itself.
+     * The responding node.
      * </pre>
      *
      * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -807,7 +807,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node itself.
+     * The responding node.
      * </pre>
      *
      * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -854,7 +854,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its most telling figures, by name; names end in their unit. More are at /metrics.
+     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -875,7 +875,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its most telling figures, by name; names end in their unit. More are at /metrics.
+     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -886,7 +886,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its most telling figures, by name; names end in their unit. More are at /metrics.
+     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -902,7 +902,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its most telling figures, by name; names end in their unit. More are at /metrics.
+     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -926,7 +926,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its most telling figures, by name; names end in their unit. More are at /metrics.
+     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -949,7 +949,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its most telling figures, by name; names end in their unit. More are at /metrics.
+     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -966,7 +966,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its most telling figures, by name; names end in their unit. More are at /metrics.
+     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -989,7 +989,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What somebody should look at, one sentence each. Empty: nothing.
+     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1002,7 +1002,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What somebody should look at, one sentence each. Empty: nothing.
+     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1013,7 +1013,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What somebody should look at, one sentence each. Empty: nothing.
+     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1025,7 +1025,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What somebody should look at, one sentence each. Empty: nothing.
+     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1038,7 +1038,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What somebody should look at, one sentence each. Empty: nothing.
+     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1057,7 +1057,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What somebody should look at, one sentence each. Empty: nothing.
+     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1075,7 +1075,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What somebody should look at, one sentence each. Empty: nothing.
+     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1093,7 +1093,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What somebody should look at, one sentence each. Empty: nothing.
+     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1108,7 +1108,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What somebody should look at, one sentence each. Empty: nothing.
+     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>

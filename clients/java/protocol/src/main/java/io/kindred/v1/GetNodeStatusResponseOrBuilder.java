@@ -12,7 +12,7 @@ public interface GetNodeStatusResponseOrBuilder extends
 
   /**
    * <pre>
-   * The node itself.
+   * The responding node.
    * </pre>
    *
    * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -21,7 +21,7 @@ public interface GetNodeStatusResponseOrBuilder extends
   boolean hasNode();
   /**
    * <pre>
-   * The node itself.
+   * The responding node.
    * </pre>
    *
    * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -30,7 +30,7 @@ public interface GetNodeStatusResponseOrBuilder extends
   io.kindred.v1.Node getNode();
   /**
    * <pre>
-   * The node itself.
+   * The responding node.
    * </pre>
    *
    * <code>.kindred.v1.Node node = 1 [json_name = "node"];</code>
@@ -39,7 +39,7 @@ public interface GetNodeStatusResponseOrBuilder extends
 
   /**
    * <pre>
-   * Its most telling figures, by name; names end in their unit. More are at /metrics.
+   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -47,7 +47,7 @@ public interface GetNodeStatusResponseOrBuilder extends
   int getGaugesCount();
   /**
    * <pre>
-   * Its most telling figures, by name; names end in their unit. More are at /metrics.
+   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -62,7 +62,7 @@ public interface GetNodeStatusResponseOrBuilder extends
   getGauges();
   /**
    * <pre>
-   * Its most telling figures, by name; names end in their unit. More are at /metrics.
+   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -71,7 +71,7 @@ public interface GetNodeStatusResponseOrBuilder extends
   getGaugesMap();
   /**
    * <pre>
-   * Its most telling figures, by name; names end in their unit. More are at /metrics.
+   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -81,7 +81,7 @@ public interface GetNodeStatusResponseOrBuilder extends
       long defaultValue);
   /**
    * <pre>
-   * Its most telling figures, by name; names end in their unit. More are at /metrics.
+   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -91,7 +91,7 @@ public interface GetNodeStatusResponseOrBuilder extends
 
   /**
    * <pre>
-   * What somebody should look at, one sentence each. Empty: nothing.
+   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -101,7 +101,7 @@ public interface GetNodeStatusResponseOrBuilder extends
       getAlarmsList();
   /**
    * <pre>
-   * What somebody should look at, one sentence each. Empty: nothing.
+   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -110,7 +110,7 @@ public interface GetNodeStatusResponseOrBuilder extends
   int getAlarmsCount();
   /**
    * <pre>
-   * What somebody should look at, one sentence each. Empty: nothing.
+   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -120,7 +120,7 @@ public interface GetNodeStatusResponseOrBuilder extends
   java.lang.String getAlarms(int index);
   /**
    * <pre>
-   * What somebody should look at, one sentence each. Empty: nothing.
+   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>

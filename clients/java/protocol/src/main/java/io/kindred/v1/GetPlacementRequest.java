@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks where the keys of one bucket live.
+ * A request for the placement table of one bucket.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.GetPlacementRequest}
@@ -58,7 +58,8 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object bucket_ = "";
   /**
    * <pre>
-   * Which bucket. Empty: "default". Buckets of the same replication have the same table.
+   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
+   * `default`.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -79,7 +80,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which bucket. Empty: "default". Buckets of the same replication have the same table.
+   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
+   * `default`.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -262,7 +264,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks where the keys of one bucket live.
+   * A request for the placement table of one bucket.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.GetPlacementRequest}
@@ -403,7 +405,8 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object bucket_ = "";
     /**
      * <pre>
-     * Which bucket. Empty: "default". Buckets of the same replication have the same table.
+     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
+     * `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -423,7 +426,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which bucket. Empty: "default". Buckets of the same replication have the same table.
+     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
+     * `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -444,7 +448,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which bucket. Empty: "default". Buckets of the same replication have the same table.
+     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
+     * `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -461,7 +466,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which bucket. Empty: "default". Buckets of the same replication have the same table.
+     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
+     * `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -475,7 +481,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which bucket. Empty: "default". Buckets of the same replication have the same table.
+     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
+     * `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>

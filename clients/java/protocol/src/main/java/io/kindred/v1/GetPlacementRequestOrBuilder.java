@@ -12,7 +12,8 @@ public interface GetPlacementRequestOrBuilder extends
 
   /**
    * <pre>
-   * Which bucket. Empty: "default". Buckets of the same replication have the same table.
+   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
+   * `default`.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -21,7 +22,8 @@ public interface GetPlacementRequestOrBuilder extends
   java.lang.String getBucket();
   /**
    * <pre>
-   * Which bucket. Empty: "default". Buckets of the same replication have the same table.
+   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
+   * `default`.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>

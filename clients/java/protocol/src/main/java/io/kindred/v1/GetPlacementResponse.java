@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Where the keys of one bucket live.
+ * The placement table of one bucket.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.GetPlacementResponse}
@@ -59,7 +59,7 @@ private static final long serialVersionUID = 0L;
   private long topologyEpoch_ = 0L;
   /**
    * <pre>
-   * The version of the layout that says so.
+   * The map version that this table is based on.
    * </pre>
    *
    * <code>uint64 topology_epoch = 1 [json_name = "topologyEpoch"];</code>
@@ -75,7 +75,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object hash_ = "";
   /**
    * <pre>
-   * How a key becomes a token: as Topology.hash. A client that does not know it lets any node place its keys.
+   * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
    * </pre>
    *
    * <code>string hash = 2 [json_name = "hash"];</code>
@@ -96,7 +96,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How a key becomes a token: as Topology.hash. A client that does not know it lets any node place its keys.
+   * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
    * </pre>
    *
    * <code>string hash = 2 [json_name = "hash"];</code>
@@ -121,7 +121,8 @@ private static final long serialVersionUID = 0L;
   private int partitionBits_ = 0;
   /**
    * <pre>
-   * How many of the token's top bits are the number of the key's partition: 0 to 16. There are 2 to that power partitions.
+   * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
+   * partitions is 2 to this power.
    * </pre>
    *
    * <code>uint32 partition_bits = 3 [json_name = "partitionBits"];</code>
@@ -136,7 +137,7 @@ private static final long serialVersionUID = 0L;
   private int replication_ = 0;
   /**
    * <pre>
-   * N: how many homes each partition has. At least 1.
+   * The replication factor (N), at least 1.
    * </pre>
    *
    * <code>uint32 replication = 4 [json_name = "replication"];</code>
@@ -152,7 +153,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.PlacementNode> nodes_;
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -163,7 +164,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -175,7 +176,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -186,7 +187,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -197,7 +198,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -214,8 +215,8 @@ private static final long serialVersionUID = 0L;
       emptyIntList();
   /**
    * <pre>
-   * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-   * homes[p * N + N - 1], each an index into `nodes`, from 0.
+   * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+   * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
    * </pre>
    *
    * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>
@@ -228,8 +229,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-   * homes[p * N + N - 1], each an index into `nodes`, from 0.
+   * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+   * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
    * </pre>
    *
    * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>
@@ -240,8 +241,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-   * homes[p * N + N - 1], each an index into `nodes`, from 0.
+   * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+   * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
    * </pre>
    *
    * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>
@@ -495,7 +496,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Where the keys of one bucket live.
+   * The placement table of one bucket.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.GetPlacementResponse}
@@ -763,7 +764,7 @@ private static final long serialVersionUID = 0L;
     private long topologyEpoch_ ;
     /**
      * <pre>
-     * The version of the layout that says so.
+     * The map version that this table is based on.
      * </pre>
      *
      * <code>uint64 topology_epoch = 1 [json_name = "topologyEpoch"];</code>
@@ -775,7 +776,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The version of the layout that says so.
+     * The map version that this table is based on.
      * </pre>
      *
      * <code>uint64 topology_epoch = 1 [json_name = "topologyEpoch"];</code>
@@ -791,7 +792,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The version of the layout that says so.
+     * The map version that this table is based on.
      * </pre>
      *
      * <code>uint64 topology_epoch = 1 [json_name = "topologyEpoch"];</code>
@@ -807,7 +808,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object hash_ = "";
     /**
      * <pre>
-     * How a key becomes a token: as Topology.hash. A client that does not know it lets any node place its keys.
+     * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -827,7 +828,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How a key becomes a token: as Topology.hash. A client that does not know it lets any node place its keys.
+     * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -848,7 +849,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How a key becomes a token: as Topology.hash. A client that does not know it lets any node place its keys.
+     * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -865,7 +866,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How a key becomes a token: as Topology.hash. A client that does not know it lets any node place its keys.
+     * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -879,7 +880,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How a key becomes a token: as Topology.hash. A client that does not know it lets any node place its keys.
+     * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -899,7 +900,8 @@ private static final long serialVersionUID = 0L;
     private int partitionBits_ ;
     /**
      * <pre>
-     * How many of the token's top bits are the number of the key's partition: 0 to 16. There are 2 to that power partitions.
+     * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
+     * partitions is 2 to this power.
      * </pre>
      *
      * <code>uint32 partition_bits = 3 [json_name = "partitionBits"];</code>
@@ -911,7 +913,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many of the token's top bits are the number of the key's partition: 0 to 16. There are 2 to that power partitions.
+     * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
+     * partitions is 2 to this power.
      * </pre>
      *
      * <code>uint32 partition_bits = 3 [json_name = "partitionBits"];</code>
@@ -927,7 +930,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many of the token's top bits are the number of the key's partition: 0 to 16. There are 2 to that power partitions.
+     * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
+     * partitions is 2 to this power.
      * </pre>
      *
      * <code>uint32 partition_bits = 3 [json_name = "partitionBits"];</code>
@@ -943,7 +947,7 @@ private static final long serialVersionUID = 0L;
     private int replication_ ;
     /**
      * <pre>
-     * N: how many homes each partition has. At least 1.
+     * The replication factor (N), at least 1.
      * </pre>
      *
      * <code>uint32 replication = 4 [json_name = "replication"];</code>
@@ -955,7 +959,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * N: how many homes each partition has. At least 1.
+     * The replication factor (N), at least 1.
      * </pre>
      *
      * <code>uint32 replication = 4 [json_name = "replication"];</code>
@@ -971,7 +975,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * N: how many homes each partition has. At least 1.
+     * The replication factor (N), at least 1.
      * </pre>
      *
      * <code>uint32 replication = 4 [json_name = "replication"];</code>
@@ -998,7 +1002,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1012,7 +1016,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1026,7 +1030,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1040,7 +1044,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1059,7 +1063,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1077,7 +1081,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1095,7 +1099,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1114,7 +1118,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1132,7 +1136,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1150,7 +1154,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1169,7 +1173,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1186,7 +1190,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1203,7 +1207,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1214,7 +1218,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1228,7 +1232,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1243,7 +1247,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1254,7 +1258,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1266,7 +1270,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1299,8 +1303,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-     * homes[p * N + N - 1], each an index into `nodes`, from 0.
+     * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+     * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
      * </pre>
      *
      * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>
@@ -1313,8 +1317,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-     * homes[p * N + N - 1], each an index into `nodes`, from 0.
+     * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+     * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
      * </pre>
      *
      * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>
@@ -1325,8 +1329,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-     * homes[p * N + N - 1], each an index into `nodes`, from 0.
+     * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+     * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
      * </pre>
      *
      * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>
@@ -1338,8 +1342,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-     * homes[p * N + N - 1], each an index into `nodes`, from 0.
+     * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+     * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
      * </pre>
      *
      * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>
@@ -1358,8 +1362,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-     * homes[p * N + N - 1], each an index into `nodes`, from 0.
+     * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+     * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
      * </pre>
      *
      * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>
@@ -1376,8 +1380,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-     * homes[p * N + N - 1], each an index into `nodes`, from 0.
+     * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+     * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
      * </pre>
      *
      * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>
@@ -1395,8 +1399,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-     * homes[p * N + N - 1], each an index into `nodes`, from 0.
+     * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+     * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
      * </pre>
      *
      * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>

@@ -12,7 +12,7 @@ public interface GetPlacementResponseOrBuilder extends
 
   /**
    * <pre>
-   * The version of the layout that says so.
+   * The map version that this table is based on.
    * </pre>
    *
    * <code>uint64 topology_epoch = 1 [json_name = "topologyEpoch"];</code>
@@ -22,7 +22,7 @@ public interface GetPlacementResponseOrBuilder extends
 
   /**
    * <pre>
-   * How a key becomes a token: as Topology.hash. A client that does not know it lets any node place its keys.
+   * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
    * </pre>
    *
    * <code>string hash = 2 [json_name = "hash"];</code>
@@ -31,7 +31,7 @@ public interface GetPlacementResponseOrBuilder extends
   java.lang.String getHash();
   /**
    * <pre>
-   * How a key becomes a token: as Topology.hash. A client that does not know it lets any node place its keys.
+   * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
    * </pre>
    *
    * <code>string hash = 2 [json_name = "hash"];</code>
@@ -42,7 +42,8 @@ public interface GetPlacementResponseOrBuilder extends
 
   /**
    * <pre>
-   * How many of the token's top bits are the number of the key's partition: 0 to 16. There are 2 to that power partitions.
+   * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
+   * partitions is 2 to this power.
    * </pre>
    *
    * <code>uint32 partition_bits = 3 [json_name = "partitionBits"];</code>
@@ -52,7 +53,7 @@ public interface GetPlacementResponseOrBuilder extends
 
   /**
    * <pre>
-   * N: how many homes each partition has. At least 1.
+   * The replication factor (N), at least 1.
    * </pre>
    *
    * <code>uint32 replication = 4 [json_name = "replication"];</code>
@@ -62,7 +63,7 @@ public interface GetPlacementResponseOrBuilder extends
 
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -71,7 +72,7 @@ public interface GetPlacementResponseOrBuilder extends
       getNodesList();
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -79,7 +80,7 @@ public interface GetPlacementResponseOrBuilder extends
   io.kindred.v1.PlacementNode getNodes(int index);
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -87,7 +88,7 @@ public interface GetPlacementResponseOrBuilder extends
   int getNodesCount();
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -96,7 +97,7 @@ public interface GetPlacementResponseOrBuilder extends
       getNodesOrBuilderList();
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -106,8 +107,8 @@ public interface GetPlacementResponseOrBuilder extends
 
   /**
    * <pre>
-   * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-   * homes[p * N + N - 1], each an index into `nodes`, from 0.
+   * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+   * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
    * </pre>
    *
    * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>
@@ -116,8 +117,8 @@ public interface GetPlacementResponseOrBuilder extends
   java.util.List<java.lang.Integer> getHomesList();
   /**
    * <pre>
-   * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-   * homes[p * N + N - 1], each an index into `nodes`, from 0.
+   * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+   * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
    * </pre>
    *
    * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>
@@ -126,8 +127,8 @@ public interface GetPlacementResponseOrBuilder extends
   int getHomesCount();
   /**
    * <pre>
-   * The homes of all partitions, one partition after another: those of partition p, best first, are homes[p * N] to
-   * homes[p * N + N - 1], each an index into `nodes`, from 0.
+   * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
+   * order, are `homes[p * N]` through `homes[p * N + N - 1]`.
    * </pre>
    *
    * <code>repeated uint32 homes = 6 [json_name = "homes"];</code>

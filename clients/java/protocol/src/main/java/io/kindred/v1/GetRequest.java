@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks for one key.
+ * A request to read one key.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.GetRequest}
@@ -57,7 +57,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Key key_;
   /**
    * <pre>
-   * Which key. Required.
+   * The key to read. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -69,7 +69,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which key. Required.
+   * The key to read. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -81,7 +81,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which key. Required.
+   * The key to read. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -95,7 +95,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ReadOptions options_;
   /**
    * <pre>
-   * How to read. Default: as the bucket says.
+   * The read options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -107,7 +107,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to read. Default: as the bucket says.
+   * The read options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -119,7 +119,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to read. Default: as the bucket says.
+   * The read options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -313,7 +313,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks for one key.
+   * A request to read one key.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.GetRequest}
@@ -493,7 +493,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Key, io.kindred.v1.Key.Builder, io.kindred.v1.KeyOrBuilder> keyBuilder_;
     /**
      * <pre>
-     * Which key. Required.
+     * The key to read. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -504,7 +504,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to read. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -519,7 +519,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to read. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -537,7 +537,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to read. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -555,7 +555,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to read. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -580,7 +580,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to read. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -597,7 +597,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to read. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -609,7 +609,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to read. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -624,7 +624,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to read. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -648,7 +648,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ReadOptions, io.kindred.v1.ReadOptions.Builder, io.kindred.v1.ReadOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * How to read. Default: as the bucket says.
+     * The read options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -659,7 +659,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read. Default: as the bucket says.
+     * The read options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -674,7 +674,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read. Default: as the bucket says.
+     * The read options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -692,7 +692,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read. Default: as the bucket says.
+     * The read options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -710,7 +710,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read. Default: as the bucket says.
+     * The read options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -735,7 +735,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read. Default: as the bucket says.
+     * The read options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -752,7 +752,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read. Default: as the bucket says.
+     * The read options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -764,7 +764,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read. Default: as the bucket says.
+     * The read options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -779,7 +779,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to read. Default: as the bucket says.
+     * The read options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>

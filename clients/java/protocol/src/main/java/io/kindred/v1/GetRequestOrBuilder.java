@@ -12,7 +12,7 @@ public interface GetRequestOrBuilder extends
 
   /**
    * <pre>
-   * Which key. Required.
+   * The key to read. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -21,7 +21,7 @@ public interface GetRequestOrBuilder extends
   boolean hasKey();
   /**
    * <pre>
-   * Which key. Required.
+   * The key to read. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -30,7 +30,7 @@ public interface GetRequestOrBuilder extends
   io.kindred.v1.Key getKey();
   /**
    * <pre>
-   * Which key. Required.
+   * The key to read. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -39,7 +39,7 @@ public interface GetRequestOrBuilder extends
 
   /**
    * <pre>
-   * How to read. Default: as the bucket says.
+   * The read options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -48,7 +48,7 @@ public interface GetRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * How to read. Default: as the bucket says.
+   * The read options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>
@@ -57,7 +57,7 @@ public interface GetRequestOrBuilder extends
   io.kindred.v1.ReadOptions getOptions();
   /**
    * <pre>
-   * How to read. Default: as the bucket says.
+   * The read options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 2 [json_name = "options"];</code>

@@ -57,7 +57,7 @@ private static final long serialVersionUID = 0L;
 
   /**
    * <pre>
-   * What was found.
+   * The result of a read.
    * </pre>
    *
    * Protobuf enum {@code kindred.v1.GetResponse.State}
@@ -74,7 +74,7 @@ private static final long serialVersionUID = 0L;
     STATE_UNSPECIFIED(0),
     /**
      * <pre>
-     * Exactly one version is answered: the only one, or the one that PICK_LATEST chose.
+     * The response has exactly one version: the only one, or the one that `CONFLICT_MODE_PICK_LATEST` chose.
      * </pre>
      *
      * <code>STATE_FOUND = 1;</code>
@@ -82,7 +82,7 @@ private static final long serialVersionUID = 0L;
     STATE_FOUND(1),
     /**
      * <pre>
-     * Several versions raced. Merge them, and Put the result with `context`.
+     * The key has siblings. Merge them, and write the result with `context`.
      * </pre>
      *
      * <code>STATE_CONFLICT = 2;</code>
@@ -90,7 +90,7 @@ private static final long serialVersionUID = 0L;
     STATE_CONFLICT(2),
     /**
      * <pre>
-     * Never written, deleted or expired.
+     * The key was never written, was deleted or has expired.
      * </pre>
      *
      * <code>STATE_ABSENT = 3;</code>
@@ -118,7 +118,7 @@ private static final long serialVersionUID = 0L;
     public static final int STATE_UNSPECIFIED_VALUE = 0;
     /**
      * <pre>
-     * Exactly one version is answered: the only one, or the one that PICK_LATEST chose.
+     * The response has exactly one version: the only one, or the one that `CONFLICT_MODE_PICK_LATEST` chose.
      * </pre>
      *
      * <code>STATE_FOUND = 1;</code>
@@ -126,7 +126,7 @@ private static final long serialVersionUID = 0L;
     public static final int STATE_FOUND_VALUE = 1;
     /**
      * <pre>
-     * Several versions raced. Merge them, and Put the result with `context`.
+     * The key has siblings. Merge them, and write the result with `context`.
      * </pre>
      *
      * <code>STATE_CONFLICT = 2;</code>
@@ -134,7 +134,7 @@ private static final long serialVersionUID = 0L;
     public static final int STATE_CONFLICT_VALUE = 2;
     /**
      * <pre>
-     * Never written, deleted or expired.
+     * The key was never written, was deleted or has expired.
      * </pre>
      *
      * <code>STATE_ABSENT = 3;</code>
@@ -231,7 +231,7 @@ private static final long serialVersionUID = 0L;
   private int state_ = 0;
   /**
    * <pre>
-   * Whether there is one version, several, or none.
+   * Whether the key has one version, several versions or none.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse.State state = 1 [json_name = "state"];</code>
@@ -242,7 +242,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Whether there is one version, several, or none.
+   * Whether the key has one version, several versions or none.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse.State state = 1 [json_name = "state"];</code>
@@ -258,8 +258,9 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Version> versions_;
   /**
    * <pre>
-   * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-   * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+   * appears as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -270,8 +271,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-   * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+   * appears as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -283,8 +285,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-   * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+   * appears as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -295,8 +298,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-   * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+   * appears as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -307,8 +311,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-   * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+   * appears as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -323,8 +328,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Covers all that is stored, deletions included. Opaque, at most 4 KiB, always set, valid only for
-   * this key of this cluster. Give it to the next write, or as ReadOptions.min_context.
+   * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
+   * `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
+   * this cluster.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -339,7 +345,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ReadReport report_;
   /**
    * <pre>
-   * How the answer came about.
+   * Details of how the read was served.
    * </pre>
    *
    * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -351,7 +357,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How the answer came about.
+   * Details of how the read was served.
    * </pre>
    *
    * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -363,7 +369,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How the answer came about.
+   * Details of how the read was served.
    * </pre>
    *
    * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -377,8 +383,8 @@ private static final long serialVersionUID = 0L;
   private long revision_ = 0L;
   /**
    * <pre>
-   * In linearizable buckets: names this state of the key. It grows with every write, also over deletions. 0: the key was never written.
-   * Elsewhere: unset.
+   * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
+   * deleted in between. It is 0 if the key was never written.
    * </pre>
    *
    * <code>optional uint64 revision = 5 [json_name = "revision"];</code>
@@ -390,8 +396,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * In linearizable buckets: names this state of the key. It grows with every write, also over deletions. 0: the key was never written.
-   * Elsewhere: unset.
+   * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
+   * deleted in between. It is 0 if the key was never written.
    * </pre>
    *
    * <code>optional uint64 revision = 5 [json_name = "revision"];</code>
@@ -879,7 +885,7 @@ private static final long serialVersionUID = 0L;
     private int state_ = 0;
     /**
      * <pre>
-     * Whether there is one version, several, or none.
+     * Whether the key has one version, several versions or none.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse.State state = 1 [json_name = "state"];</code>
@@ -890,7 +896,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether there is one version, several, or none.
+     * Whether the key has one version, several versions or none.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse.State state = 1 [json_name = "state"];</code>
@@ -905,7 +911,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether there is one version, several, or none.
+     * Whether the key has one version, several versions or none.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse.State state = 1 [json_name = "state"];</code>
@@ -918,7 +924,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether there is one version, several, or none.
+     * Whether the key has one version, several versions or none.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse.State state = 1 [json_name = "state"];</code>
@@ -935,7 +941,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether there is one version, several, or none.
+     * Whether the key has one version, several versions or none.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse.State state = 1 [json_name = "state"];</code>
@@ -962,8 +968,9 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -977,8 +984,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -992,8 +1000,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1007,8 +1016,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1027,8 +1037,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1046,8 +1057,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1065,8 +1077,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1085,8 +1098,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1104,8 +1118,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1123,8 +1138,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1143,8 +1159,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1161,8 +1178,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1179,8 +1197,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1191,8 +1210,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1206,8 +1226,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1222,8 +1243,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1234,8 +1256,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1247,8 +1270,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-     * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+     * appears as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1275,8 +1299,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Covers all that is stored, deletions included. Opaque, at most 4 KiB, always set, valid only for
-     * this key of this cluster. Give it to the next write, or as ReadOptions.min_context.
+     * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
+     * `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
+     * this cluster.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1288,8 +1313,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Covers all that is stored, deletions included. Opaque, at most 4 KiB, always set, valid only for
-     * this key of this cluster. Give it to the next write, or as ReadOptions.min_context.
+     * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
+     * `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
+     * this cluster.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1305,8 +1331,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Covers all that is stored, deletions included. Opaque, at most 4 KiB, always set, valid only for
-     * this key of this cluster. Give it to the next write, or as ReadOptions.min_context.
+     * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
+     * `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
+     * this cluster.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1324,7 +1351,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ReadReport, io.kindred.v1.ReadReport.Builder, io.kindred.v1.ReadReportOrBuilder> reportBuilder_;
     /**
      * <pre>
-     * How the answer came about.
+     * Details of how the read was served.
      * </pre>
      *
      * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -1335,7 +1362,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How the answer came about.
+     * Details of how the read was served.
      * </pre>
      *
      * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -1350,7 +1377,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How the answer came about.
+     * Details of how the read was served.
      * </pre>
      *
      * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -1368,7 +1395,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How the answer came about.
+     * Details of how the read was served.
      * </pre>
      *
      * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -1386,7 +1413,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How the answer came about.
+     * Details of how the read was served.
      * </pre>
      *
      * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -1411,7 +1438,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How the answer came about.
+     * Details of how the read was served.
      * </pre>
      *
      * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -1428,7 +1455,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How the answer came about.
+     * Details of how the read was served.
      * </pre>
      *
      * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -1440,7 +1467,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How the answer came about.
+     * Details of how the read was served.
      * </pre>
      *
      * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -1455,7 +1482,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How the answer came about.
+     * Details of how the read was served.
      * </pre>
      *
      * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -1477,8 +1504,8 @@ private static final long serialVersionUID = 0L;
     private long revision_ ;
     /**
      * <pre>
-     * In linearizable buckets: names this state of the key. It grows with every write, also over deletions. 0: the key was never written.
-     * Elsewhere: unset.
+     * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
+     * deleted in between. It is 0 if the key was never written.
      * </pre>
      *
      * <code>optional uint64 revision = 5 [json_name = "revision"];</code>
@@ -1490,8 +1517,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * In linearizable buckets: names this state of the key. It grows with every write, also over deletions. 0: the key was never written.
-     * Elsewhere: unset.
+     * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
+     * deleted in between. It is 0 if the key was never written.
      * </pre>
      *
      * <code>optional uint64 revision = 5 [json_name = "revision"];</code>
@@ -1503,8 +1530,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * In linearizable buckets: names this state of the key. It grows with every write, also over deletions. 0: the key was never written.
-     * Elsewhere: unset.
+     * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
+     * deleted in between. It is 0 if the key was never written.
      * </pre>
      *
      * <code>optional uint64 revision = 5 [json_name = "revision"];</code>
@@ -1520,8 +1547,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * In linearizable buckets: names this state of the key. It grows with every write, also over deletions. 0: the key was never written.
-     * Elsewhere: unset.
+     * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
+     * deleted in between. It is 0 if the key was never written.
      * </pre>
      *
      * <code>optional uint64 revision = 5 [json_name = "revision"];</code>

@@ -12,7 +12,7 @@ public interface GetResponseOrBuilder extends
 
   /**
    * <pre>
-   * Whether there is one version, several, or none.
+   * Whether the key has one version, several versions or none.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse.State state = 1 [json_name = "state"];</code>
@@ -21,7 +21,7 @@ public interface GetResponseOrBuilder extends
   int getStateValue();
   /**
    * <pre>
-   * Whether there is one version, several, or none.
+   * Whether the key has one version, several versions or none.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse.State state = 1 [json_name = "state"];</code>
@@ -31,8 +31,9 @@ public interface GetResponseOrBuilder extends
 
   /**
    * <pre>
-   * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-   * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+   * appears as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -41,8 +42,9 @@ public interface GetResponseOrBuilder extends
       getVersionsList();
   /**
    * <pre>
-   * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-   * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+   * appears as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -50,8 +52,9 @@ public interface GetResponseOrBuilder extends
   io.kindred.v1.Version getVersions(int index);
   /**
    * <pre>
-   * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-   * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+   * appears as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -59,8 +62,9 @@ public interface GetResponseOrBuilder extends
   int getVersionsCount();
   /**
    * <pre>
-   * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-   * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+   * appears as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -69,8 +73,9 @@ public interface GetResponseOrBuilder extends
       getVersionsOrBuilderList();
   /**
    * <pre>
-   * The versions, sorted by dot. FOUND: the one. CONFLICT: all that raced, with at least one value;
-   * a deletion that raced (or a value that has expired) is shown as `deleted`. ABSENT: none.
+   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
+   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
+   * appears as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -80,8 +85,9 @@ public interface GetResponseOrBuilder extends
 
   /**
    * <pre>
-   * Covers all that is stored, deletions included. Opaque, at most 4 KiB, always set, valid only for
-   * this key of this cluster. Give it to the next write, or as ReadOptions.min_context.
+   * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
+   * `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
+   * this cluster.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -91,7 +97,7 @@ public interface GetResponseOrBuilder extends
 
   /**
    * <pre>
-   * How the answer came about.
+   * Details of how the read was served.
    * </pre>
    *
    * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -100,7 +106,7 @@ public interface GetResponseOrBuilder extends
   boolean hasReport();
   /**
    * <pre>
-   * How the answer came about.
+   * Details of how the read was served.
    * </pre>
    *
    * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -109,7 +115,7 @@ public interface GetResponseOrBuilder extends
   io.kindred.v1.ReadReport getReport();
   /**
    * <pre>
-   * How the answer came about.
+   * Details of how the read was served.
    * </pre>
    *
    * <code>.kindred.v1.ReadReport report = 4 [json_name = "report"];</code>
@@ -118,8 +124,8 @@ public interface GetResponseOrBuilder extends
 
   /**
    * <pre>
-   * In linearizable buckets: names this state of the key. It grows with every write, also over deletions. 0: the key was never written.
-   * Elsewhere: unset.
+   * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
+   * deleted in between. It is 0 if the key was never written.
    * </pre>
    *
    * <code>optional uint64 revision = 5 [json_name = "revision"];</code>
@@ -128,8 +134,8 @@ public interface GetResponseOrBuilder extends
   boolean hasRevision();
   /**
    * <pre>
-   * In linearizable buckets: names this state of the key. It grows with every write, also over deletions. 0: the key was never written.
-   * Elsewhere: unset.
+   * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
+   * deleted in between. It is 0 if the key was never written.
    * </pre>
    *
    * <code>optional uint64 revision = 5 [json_name = "revision"];</code>

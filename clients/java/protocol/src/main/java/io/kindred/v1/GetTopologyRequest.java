@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks for the cluster.
+ * A request for the topology.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.GetTopologyRequest}
@@ -56,7 +56,7 @@ private static final long serialVersionUID = 0L;
   private boolean includeTokens_ = false;
   /**
    * <pre>
-   * Fill Node.tokens: some 160 for each node of weight 1. Default: false.
+   * Whether to fill `Node.tokens`, which has about 160 tokens for a node of weight 1. Default: false.
    * </pre>
    *
    * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>
@@ -231,7 +231,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks for the cluster.
+   * A request for the topology.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.GetTopologyRequest}
@@ -370,7 +370,7 @@ private static final long serialVersionUID = 0L;
     private boolean includeTokens_ ;
     /**
      * <pre>
-     * Fill Node.tokens: some 160 for each node of weight 1. Default: false.
+     * Whether to fill `Node.tokens`, which has about 160 tokens for a node of weight 1. Default: false.
      * </pre>
      *
      * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>
@@ -382,7 +382,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Fill Node.tokens: some 160 for each node of weight 1. Default: false.
+     * Whether to fill `Node.tokens`, which has about 160 tokens for a node of weight 1. Default: false.
      * </pre>
      *
      * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>
@@ -398,7 +398,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Fill Node.tokens: some 160 for each node of weight 1. Default: false.
+     * Whether to fill `Node.tokens`, which has about 160 tokens for a node of weight 1. Default: false.
      * </pre>
      *
      * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>

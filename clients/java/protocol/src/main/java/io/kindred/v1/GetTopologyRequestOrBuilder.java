@@ -12,7 +12,7 @@ public interface GetTopologyRequestOrBuilder extends
 
   /**
    * <pre>
-   * Fill Node.tokens: some 160 for each node of weight 1. Default: false.
+   * Whether to fill `Node.tokens`, which has about 160 tokens for a node of weight 1. Default: false.
    * </pre>
    *
    * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>

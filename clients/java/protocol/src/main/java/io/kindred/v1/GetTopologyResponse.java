@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The cluster.
+ * The requested topology.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.GetTopologyResponse}
@@ -57,7 +57,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Topology topology_;
   /**
    * <pre>
-   * The cluster.
+   * The current topology.
    * </pre>
    *
    * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -69,7 +69,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The cluster.
+   * The current topology.
    * </pre>
    *
    * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -81,7 +81,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The cluster.
+   * The current topology.
    * </pre>
    *
    * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -259,7 +259,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The cluster.
+   * The requested topology.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.GetTopologyResponse}
@@ -417,7 +417,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Topology, io.kindred.v1.Topology.Builder, io.kindred.v1.TopologyOrBuilder> topologyBuilder_;
     /**
      * <pre>
-     * The cluster.
+     * The current topology.
      * </pre>
      *
      * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -428,7 +428,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cluster.
+     * The current topology.
      * </pre>
      *
      * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -443,7 +443,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cluster.
+     * The current topology.
      * </pre>
      *
      * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -461,7 +461,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cluster.
+     * The current topology.
      * </pre>
      *
      * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -479,7 +479,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cluster.
+     * The current topology.
      * </pre>
      *
      * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -504,7 +504,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cluster.
+     * The current topology.
      * </pre>
      *
      * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -521,7 +521,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cluster.
+     * The current topology.
      * </pre>
      *
      * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -533,7 +533,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cluster.
+     * The current topology.
      * </pre>
      *
      * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -548,7 +548,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cluster.
+     * The current topology.
      * </pre>
      *
      * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>

@@ -12,7 +12,7 @@ public interface GetTopologyResponseOrBuilder extends
 
   /**
    * <pre>
-   * The cluster.
+   * The current topology.
    * </pre>
    *
    * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -21,7 +21,7 @@ public interface GetTopologyResponseOrBuilder extends
   boolean hasTopology();
   /**
    * <pre>
-   * The cluster.
+   * The current topology.
    * </pre>
    *
    * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
@@ -30,7 +30,7 @@ public interface GetTopologyResponseOrBuilder extends
   io.kindred.v1.Topology getTopology();
   /**
    * <pre>
-   * The cluster.
+   * The current topology.
    * </pre>
    *
    * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>

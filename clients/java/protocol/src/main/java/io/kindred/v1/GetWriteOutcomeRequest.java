@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks what became of one write.
+ * A request for the outcome of one write.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.GetWriteOutcomeRequest}
@@ -58,7 +58,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Key key_;
   /**
    * <pre>
-   * The key that the write was for. Required.
+   * The key of the write. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -70,7 +70,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key that the write was for. Required.
+   * The key of the write. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -82,7 +82,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key that the write was for. Required.
+   * The key of the write. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -96,7 +96,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString requestId_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * The request id that the write carried: exactly 16 bytes. Required.
+   * The request ID of the write, exactly 16 bytes. Required.
    * </pre>
    *
    * <code>bytes request_id = 2 [json_name = "requestId"];</code>
@@ -111,7 +111,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ReadOptions options_;
   /**
    * <pre>
-   * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+   * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -123,7 +123,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+   * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -135,7 +135,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+   * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -340,7 +340,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks what became of one write.
+   * A request for the outcome of one write.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.GetWriteOutcomeRequest}
@@ -532,7 +532,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Key, io.kindred.v1.Key.Builder, io.kindred.v1.KeyOrBuilder> keyBuilder_;
     /**
      * <pre>
-     * The key that the write was for. Required.
+     * The key of the write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -543,7 +543,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key that the write was for. Required.
+     * The key of the write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -558,7 +558,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key that the write was for. Required.
+     * The key of the write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -576,7 +576,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key that the write was for. Required.
+     * The key of the write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -594,7 +594,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key that the write was for. Required.
+     * The key of the write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -619,7 +619,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key that the write was for. Required.
+     * The key of the write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -636,7 +636,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key that the write was for. Required.
+     * The key of the write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -648,7 +648,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key that the write was for. Required.
+     * The key of the write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -663,7 +663,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key that the write was for. Required.
+     * The key of the write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -685,7 +685,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString requestId_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * The request id that the write carried: exactly 16 bytes. Required.
+     * The request ID of the write, exactly 16 bytes. Required.
      * </pre>
      *
      * <code>bytes request_id = 2 [json_name = "requestId"];</code>
@@ -697,7 +697,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The request id that the write carried: exactly 16 bytes. Required.
+     * The request ID of the write, exactly 16 bytes. Required.
      * </pre>
      *
      * <code>bytes request_id = 2 [json_name = "requestId"];</code>
@@ -713,7 +713,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The request id that the write carried: exactly 16 bytes. Required.
+     * The request ID of the write, exactly 16 bytes. Required.
      * </pre>
      *
      * <code>bytes request_id = 2 [json_name = "requestId"];</code>
@@ -731,7 +731,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ReadOptions, io.kindred.v1.ReadOptions.Builder, io.kindred.v1.ReadOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -742,7 +742,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -757,7 +757,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -775,7 +775,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -793,7 +793,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -818,7 +818,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -835,7 +835,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -847,7 +847,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -862,7 +862,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>

@@ -12,7 +12,7 @@ public interface GetWriteOutcomeRequestOrBuilder extends
 
   /**
    * <pre>
-   * The key that the write was for. Required.
+   * The key of the write. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -21,7 +21,7 @@ public interface GetWriteOutcomeRequestOrBuilder extends
   boolean hasKey();
   /**
    * <pre>
-   * The key that the write was for. Required.
+   * The key of the write. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -30,7 +30,7 @@ public interface GetWriteOutcomeRequestOrBuilder extends
   io.kindred.v1.Key getKey();
   /**
    * <pre>
-   * The key that the write was for. Required.
+   * The key of the write. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -39,7 +39,7 @@ public interface GetWriteOutcomeRequestOrBuilder extends
 
   /**
    * <pre>
-   * The request id that the write carried: exactly 16 bytes. Required.
+   * The request ID of the write, exactly 16 bytes. Required.
    * </pre>
    *
    * <code>bytes request_id = 2 [json_name = "requestId"];</code>
@@ -49,7 +49,7 @@ public interface GetWriteOutcomeRequestOrBuilder extends
 
   /**
    * <pre>
-   * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+   * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -58,7 +58,7 @@ public interface GetWriteOutcomeRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+   * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -67,7 +67,7 @@ public interface GetWriteOutcomeRequestOrBuilder extends
   io.kindred.v1.ReadOptions getOptions();
   /**
    * <pre>
-   * How many replicas to ask. Only the strength matters. Default: as the bucket says.
+   * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What became of one write.
+ * The outcome of one write.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.GetWriteOutcomeResponse}
@@ -56,7 +56,7 @@ private static final long serialVersionUID = 0L;
 
   /**
    * <pre>
-   * What is known.
+   * What the replicas know about a write.
    * </pre>
    *
    * Protobuf enum {@code kindred.v1.GetWriteOutcomeResponse.Outcome}
@@ -73,7 +73,7 @@ private static final long serialVersionUID = 0L;
     OUTCOME_UNSPECIFIED(0),
     /**
      * <pre>
-     * The write has happened.
+     * The write was applied.
      * </pre>
      *
      * <code>OUTCOME_APPLIED = 1;</code>
@@ -81,9 +81,8 @@ private static final long serialVersionUID = 0L;
     OUTCOME_APPLIED(1),
     /**
      * <pre>
-     * None of the replicas asked holds the write. It was not applied, or it is on its way, or it was
-     * superseded since by another write. After an answer at ALL and with no write since, it was not
-     * applied.
+     * None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
+     * later write. If you queried at `ALL` and the key has not been written since, the write was not applied.
      * </pre>
      *
      * <code>OUTCOME_NOT_SEEN = 2;</code>
@@ -111,7 +110,7 @@ private static final long serialVersionUID = 0L;
     public static final int OUTCOME_UNSPECIFIED_VALUE = 0;
     /**
      * <pre>
-     * The write has happened.
+     * The write was applied.
      * </pre>
      *
      * <code>OUTCOME_APPLIED = 1;</code>
@@ -119,9 +118,8 @@ private static final long serialVersionUID = 0L;
     public static final int OUTCOME_APPLIED_VALUE = 1;
     /**
      * <pre>
-     * None of the replicas asked holds the write. It was not applied, or it is on its way, or it was
-     * superseded since by another write. After an answer at ALL and with no write since, it was not
-     * applied.
+     * None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
+     * later write. If you queried at `ALL` and the key has not been written since, the write was not applied.
      * </pre>
      *
      * <code>OUTCOME_NOT_SEEN = 2;</code>
@@ -243,7 +241,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Dot dot_;
   /**
    * <pre>
-   * The name of the version that the write made. Set with APPLIED.
+   * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -255,7 +253,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the version that the write made. Set with APPLIED.
+   * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -267,7 +265,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the version that the write made. Set with APPLIED.
+   * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -281,7 +279,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Covers what the replicas that were asked hold. At most 4 KiB.
+   * A context that covers the state of the queried replicas, at most 4 KiB.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -481,7 +479,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What became of one write.
+   * The outcome of one write.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.GetWriteOutcomeResponse}
@@ -735,7 +733,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Dot, io.kindred.v1.Dot.Builder, io.kindred.v1.DotOrBuilder> dotBuilder_;
     /**
      * <pre>
-     * The name of the version that the write made. Set with APPLIED.
+     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -746,7 +744,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that the write made. Set with APPLIED.
+     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -761,7 +759,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that the write made. Set with APPLIED.
+     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -779,7 +777,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that the write made. Set with APPLIED.
+     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -797,7 +795,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that the write made. Set with APPLIED.
+     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -822,7 +820,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that the write made. Set with APPLIED.
+     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -839,7 +837,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that the write made. Set with APPLIED.
+     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -851,7 +849,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that the write made. Set with APPLIED.
+     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -866,7 +864,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that the write made. Set with APPLIED.
+     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -888,7 +886,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Covers what the replicas that were asked hold. At most 4 KiB.
+     * A context that covers the state of the queried replicas, at most 4 KiB.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -900,7 +898,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Covers what the replicas that were asked hold. At most 4 KiB.
+     * A context that covers the state of the queried replicas, at most 4 KiB.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -916,7 +914,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Covers what the replicas that were asked hold. At most 4 KiB.
+     * A context that covers the state of the queried replicas, at most 4 KiB.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>

@@ -31,7 +31,7 @@ public interface GetWriteOutcomeResponseOrBuilder extends
 
   /**
    * <pre>
-   * The name of the version that the write made. Set with APPLIED.
+   * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -40,7 +40,7 @@ public interface GetWriteOutcomeResponseOrBuilder extends
   boolean hasDot();
   /**
    * <pre>
-   * The name of the version that the write made. Set with APPLIED.
+   * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -49,7 +49,7 @@ public interface GetWriteOutcomeResponseOrBuilder extends
   io.kindred.v1.Dot getDot();
   /**
    * <pre>
-   * The name of the version that the write made. Set with APPLIED.
+   * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -58,7 +58,7 @@ public interface GetWriteOutcomeResponseOrBuilder extends
 
   /**
    * <pre>
-   * Covers what the replicas that were asked hold. At most 4 KiB.
+   * A context that covers the state of the queried replicas, at most 4 KiB.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>

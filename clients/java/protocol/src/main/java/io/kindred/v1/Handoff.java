@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Whether a write counts nodes that stand in for replicas that are away.
+ * Whether fallback nodes count toward the consistency level of a write.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.Handoff}
@@ -17,7 +17,7 @@ public enum Handoff
     implements com.google.protobuf.ProtocolMessageEnum {
   /**
    * <pre>
-   * The default of the bucket.
+   * Uses `Bucket.default_handoff`.
    * </pre>
    *
    * <code>HANDOFF_UNSPECIFIED = 0;</code>
@@ -25,7 +25,7 @@ public enum Handoff
   HANDOFF_UNSPECIFIED(0),
   /**
    * <pre>
-   * Only replicas count: what a reader at QUORUM relies on.
+   * Only replicas count. Reads at `QUORUM` rely on this to see the write.
    * </pre>
    *
    * <code>HANDOFF_STRICT = 1;</code>
@@ -33,9 +33,9 @@ public enum Handoff
   HANDOFF_STRICT(1),
   /**
    * <pre>
-   * A hint that another node has stored durably counts as the replica it was meant for (Dynamo calls
-   * it a sloppy quorum). Writes stay possible while most replicas are away; readers at QUORUM may miss
-   * them until the hints are handed over.
+   * A hint that a fallback node has stored durably counts in place of the unavailable replica. This is known as a
+   * sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss them until the hints
+   * are replayed.
    * </pre>
    *
    * <code>HANDOFF_SLOPPY = 2;</code>
@@ -55,7 +55,7 @@ public enum Handoff
   }
   /**
    * <pre>
-   * The default of the bucket.
+   * Uses `Bucket.default_handoff`.
    * </pre>
    *
    * <code>HANDOFF_UNSPECIFIED = 0;</code>
@@ -63,7 +63,7 @@ public enum Handoff
   public static final int HANDOFF_UNSPECIFIED_VALUE = 0;
   /**
    * <pre>
-   * Only replicas count: what a reader at QUORUM relies on.
+   * Only replicas count. Reads at `QUORUM` rely on this to see the write.
    * </pre>
    *
    * <code>HANDOFF_STRICT = 1;</code>
@@ -71,9 +71,9 @@ public enum Handoff
   public static final int HANDOFF_STRICT_VALUE = 1;
   /**
    * <pre>
-   * A hint that another node has stored durably counts as the replica it was meant for (Dynamo calls
-   * it a sloppy quorum). Writes stay possible while most replicas are away; readers at QUORUM may miss
-   * them until the hints are handed over.
+   * A hint that a fallback node has stored durably counts in place of the unavailable replica. This is known as a
+   * sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss them until the hints
+   * are replayed.
    * </pre>
    *
    * <code>HANDOFF_SLOPPY = 2;</code>

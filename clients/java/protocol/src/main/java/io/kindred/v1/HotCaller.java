@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * A caller that asks for much.
+ * A caller that sends many operations.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.HotCaller}
@@ -58,7 +58,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object name_ = "";
   /**
    * <pre>
-   * The identity; where nobody has set up who may do what, the address of the client's machine.
+   * The caller's identity, or the address of the client's machine if access control is not set up.
    * </pre>
    *
    * <code>string name = 1 [json_name = "name"];</code>
@@ -79,7 +79,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The identity; where nobody has set up who may do what, the address of the client's machine.
+   * The caller's identity, or the address of the client's machine if access control is not set up.
    * </pre>
    *
    * <code>string name = 1 [json_name = "name"];</code>
@@ -104,7 +104,7 @@ private static final long serialVersionUID = 0L;
   private double operationsPerSecond_ = 0D;
   /**
    * <pre>
-   * Operations each second, about.
+   * The estimated rate of the caller's operations.
    * </pre>
    *
    * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -290,7 +290,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A caller that asks for much.
+   * A caller that sends many operations.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.HotCaller}
@@ -443,7 +443,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object name_ = "";
     /**
      * <pre>
-     * The identity; where nobody has set up who may do what, the address of the client's machine.
+     * The caller's identity, or the address of the client's machine if access control is not set up.
      * </pre>
      *
      * <code>string name = 1 [json_name = "name"];</code>
@@ -463,7 +463,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The identity; where nobody has set up who may do what, the address of the client's machine.
+     * The caller's identity, or the address of the client's machine if access control is not set up.
      * </pre>
      *
      * <code>string name = 1 [json_name = "name"];</code>
@@ -484,7 +484,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The identity; where nobody has set up who may do what, the address of the client's machine.
+     * The caller's identity, or the address of the client's machine if access control is not set up.
      * </pre>
      *
      * <code>string name = 1 [json_name = "name"];</code>
@@ -501,7 +501,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The identity; where nobody has set up who may do what, the address of the client's machine.
+     * The caller's identity, or the address of the client's machine if access control is not set up.
      * </pre>
      *
      * <code>string name = 1 [json_name = "name"];</code>
@@ -515,7 +515,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The identity; where nobody has set up who may do what, the address of the client's machine.
+     * The caller's identity, or the address of the client's machine if access control is not set up.
      * </pre>
      *
      * <code>string name = 1 [json_name = "name"];</code>
@@ -535,7 +535,7 @@ private static final long serialVersionUID = 0L;
     private double operationsPerSecond_ ;
     /**
      * <pre>
-     * Operations each second, about.
+     * The estimated rate of the caller's operations.
      * </pre>
      *
      * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -547,7 +547,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Operations each second, about.
+     * The estimated rate of the caller's operations.
      * </pre>
      *
      * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -563,7 +563,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Operations each second, about.
+     * The estimated rate of the caller's operations.
      * </pre>
      *
      * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>

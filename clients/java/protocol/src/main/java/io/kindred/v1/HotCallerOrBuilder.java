@@ -12,7 +12,7 @@ public interface HotCallerOrBuilder extends
 
   /**
    * <pre>
-   * The identity; where nobody has set up who may do what, the address of the client's machine.
+   * The caller's identity, or the address of the client's machine if access control is not set up.
    * </pre>
    *
    * <code>string name = 1 [json_name = "name"];</code>
@@ -21,7 +21,7 @@ public interface HotCallerOrBuilder extends
   java.lang.String getName();
   /**
    * <pre>
-   * The identity; where nobody has set up who may do what, the address of the client's machine.
+   * The caller's identity, or the address of the client's machine if access control is not set up.
    * </pre>
    *
    * <code>string name = 1 [json_name = "name"];</code>
@@ -32,7 +32,7 @@ public interface HotCallerOrBuilder extends
 
   /**
    * <pre>
-   * Operations each second, about.
+   * The estimated rate of the caller's operations.
    * </pre>
    *
    * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>

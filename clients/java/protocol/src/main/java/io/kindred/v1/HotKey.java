@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * A key that many want.
+ * A frequently used key.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.HotKey}
@@ -95,7 +95,7 @@ private static final long serialVersionUID = 0L;
   private double operationsPerSecond_ = 0D;
   /**
    * <pre>
-   * Operations each second, about.
+   * The estimated rate of operations on the key.
    * </pre>
    *
    * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -287,7 +287,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A key that many want.
+   * A frequently used key.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.HotKey}
@@ -610,7 +610,7 @@ private static final long serialVersionUID = 0L;
     private double operationsPerSecond_ ;
     /**
      * <pre>
-     * Operations each second, about.
+     * The estimated rate of operations on the key.
      * </pre>
      *
      * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -622,7 +622,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Operations each second, about.
+     * The estimated rate of operations on the key.
      * </pre>
      *
      * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -638,7 +638,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Operations each second, about.
+     * The estimated rate of operations on the key.
      * </pre>
      *
      * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>

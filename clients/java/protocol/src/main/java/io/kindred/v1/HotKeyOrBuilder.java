@@ -39,7 +39,7 @@ public interface HotKeyOrBuilder extends
 
   /**
    * <pre>
-   * Operations each second, about.
+   * The estimated rate of operations on the key.
    * </pre>
    *
    * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>

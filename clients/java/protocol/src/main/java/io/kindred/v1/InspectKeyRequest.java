@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks what the replicas of one key hold.
+ * A request to inspect the replicas of one key.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.InspectKeyRequest}
@@ -57,7 +57,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Key key_;
   /**
    * <pre>
-   * Which key. Required.
+   * The key to inspect. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -69,7 +69,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which key. Required.
+   * The key to inspect. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -81,7 +81,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which key. Required.
+   * The key to inspect. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -95,7 +95,7 @@ private static final long serialVersionUID = 0L;
   private boolean includeData_ = false;
   /**
    * <pre>
-   * Fill Value.data of the versions. Default: false.
+   * Whether to include `Value.data` in the versions. Default: false.
    * </pre>
    *
    * <code>bool include_data = 2 [json_name = "includeData"];</code>
@@ -286,7 +286,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks what the replicas of one key hold.
+   * A request to inspect the replicas of one key.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.InspectKeyRequest}
@@ -456,7 +456,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Key, io.kindred.v1.Key.Builder, io.kindred.v1.KeyOrBuilder> keyBuilder_;
     /**
      * <pre>
-     * Which key. Required.
+     * The key to inspect. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -467,7 +467,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to inspect. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -482,7 +482,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to inspect. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -500,7 +500,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to inspect. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -518,7 +518,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to inspect. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -543,7 +543,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to inspect. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -560,7 +560,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to inspect. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -572,7 +572,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to inspect. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -587,7 +587,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to inspect. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -609,7 +609,7 @@ private static final long serialVersionUID = 0L;
     private boolean includeData_ ;
     /**
      * <pre>
-     * Fill Value.data of the versions. Default: false.
+     * Whether to include `Value.data` in the versions. Default: false.
      * </pre>
      *
      * <code>bool include_data = 2 [json_name = "includeData"];</code>
@@ -621,7 +621,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Fill Value.data of the versions. Default: false.
+     * Whether to include `Value.data` in the versions. Default: false.
      * </pre>
      *
      * <code>bool include_data = 2 [json_name = "includeData"];</code>
@@ -637,7 +637,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Fill Value.data of the versions. Default: false.
+     * Whether to include `Value.data` in the versions. Default: false.
      * </pre>
      *
      * <code>bool include_data = 2 [json_name = "includeData"];</code>

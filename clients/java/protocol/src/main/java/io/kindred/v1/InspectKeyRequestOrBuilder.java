@@ -12,7 +12,7 @@ public interface InspectKeyRequestOrBuilder extends
 
   /**
    * <pre>
-   * Which key. Required.
+   * The key to inspect. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -21,7 +21,7 @@ public interface InspectKeyRequestOrBuilder extends
   boolean hasKey();
   /**
    * <pre>
-   * Which key. Required.
+   * The key to inspect. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -30,7 +30,7 @@ public interface InspectKeyRequestOrBuilder extends
   io.kindred.v1.Key getKey();
   /**
    * <pre>
-   * Which key. Required.
+   * The key to inspect. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -39,7 +39,7 @@ public interface InspectKeyRequestOrBuilder extends
 
   /**
    * <pre>
-   * Fill Value.data of the versions. Default: false.
+   * Whether to include `Value.data` in the versions. Default: false.
    * </pre>
    *
    * <code>bool include_data = 2 [json_name = "includeData"];</code>

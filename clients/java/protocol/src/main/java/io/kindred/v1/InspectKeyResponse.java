@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What the replicas of one key hold.
+ * What the replicas of one key store.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.InspectKeyResponse}
@@ -60,7 +60,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.ReplicaView> replicas_;
   /**
    * <pre>
-   * One view for each replica, in preference order; also for those that did not answer.
+   * One view for each replica, in preference order, including replicas that didn't respond.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -71,7 +71,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One view for each replica, in preference order; also for those that did not answer.
+   * One view for each replica, in preference order, including replicas that didn't respond.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -83,7 +83,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One view for each replica, in preference order; also for those that did not answer.
+   * One view for each replica, in preference order, including replicas that didn't respond.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -94,7 +94,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One view for each replica, in preference order; also for those that did not answer.
+   * One view for each replica, in preference order, including replicas that didn't respond.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -105,7 +105,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One view for each replica, in preference order; also for those that did not answer.
+   * One view for each replica, in preference order, including replicas that didn't respond.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -121,7 +121,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Version> merged_;
   /**
    * <pre>
-   * All views merged: what a read at ALL would find, deletions and expired versions included.
+   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -132,7 +132,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All views merged: what a read at ALL would find, deletions and expired versions included.
+   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -144,7 +144,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All views merged: what a read at ALL would find, deletions and expired versions included.
+   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -155,7 +155,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All views merged: what a read at ALL would find, deletions and expired versions included.
+   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -166,7 +166,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All views merged: what a read at ALL would find, deletions and expired versions included.
+   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -182,7 +182,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object explanation_ = "";
   /**
    * <pre>
-   * What this means, in a sentence or two for people.
+   * A human-readable summary of one or two sentences.
    * </pre>
    *
    * <code>string explanation = 3 [json_name = "explanation"];</code>
@@ -203,7 +203,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What this means, in a sentence or two for people.
+   * A human-readable summary of one or two sentences.
    * </pre>
    *
    * <code>string explanation = 3 [json_name = "explanation"];</code>
@@ -422,7 +422,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What the replicas of one key hold.
+   * What the replicas of one key store.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.InspectKeyResponse}
@@ -688,7 +688,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -702,7 +702,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -716,7 +716,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -730,7 +730,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -749,7 +749,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -767,7 +767,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -785,7 +785,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -804,7 +804,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -822,7 +822,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -840,7 +840,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -859,7 +859,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -876,7 +876,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -893,7 +893,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -904,7 +904,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -918,7 +918,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -933,7 +933,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -944,7 +944,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -956,7 +956,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One view for each replica, in preference order; also for those that did not answer.
+     * One view for each replica, in preference order, including replicas that didn't respond.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -994,7 +994,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1008,7 +1008,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1022,7 +1022,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1036,7 +1036,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1055,7 +1055,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1073,7 +1073,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1091,7 +1091,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1110,7 +1110,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1128,7 +1128,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1146,7 +1146,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1165,7 +1165,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1182,7 +1182,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1199,7 +1199,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1210,7 +1210,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1224,7 +1224,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1239,7 +1239,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1250,7 +1250,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1262,7 +1262,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All views merged: what a read at ALL would find, deletions and expired versions included.
+     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1289,7 +1289,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object explanation_ = "";
     /**
      * <pre>
-     * What this means, in a sentence or two for people.
+     * A human-readable summary of one or two sentences.
      * </pre>
      *
      * <code>string explanation = 3 [json_name = "explanation"];</code>
@@ -1309,7 +1309,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What this means, in a sentence or two for people.
+     * A human-readable summary of one or two sentences.
      * </pre>
      *
      * <code>string explanation = 3 [json_name = "explanation"];</code>
@@ -1330,7 +1330,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What this means, in a sentence or two for people.
+     * A human-readable summary of one or two sentences.
      * </pre>
      *
      * <code>string explanation = 3 [json_name = "explanation"];</code>
@@ -1347,7 +1347,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What this means, in a sentence or two for people.
+     * A human-readable summary of one or two sentences.
      * </pre>
      *
      * <code>string explanation = 3 [json_name = "explanation"];</code>
@@ -1361,7 +1361,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What this means, in a sentence or two for people.
+     * A human-readable summary of one or two sentences.
      * </pre>
      *
      * <code>string explanation = 3 [json_name = "explanation"];</code>

@@ -12,7 +12,7 @@ public interface InspectKeyResponseOrBuilder extends
 
   /**
    * <pre>
-   * One view for each replica, in preference order; also for those that did not answer.
+   * One view for each replica, in preference order, including replicas that didn't respond.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -21,7 +21,7 @@ public interface InspectKeyResponseOrBuilder extends
       getReplicasList();
   /**
    * <pre>
-   * One view for each replica, in preference order; also for those that did not answer.
+   * One view for each replica, in preference order, including replicas that didn't respond.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -29,7 +29,7 @@ public interface InspectKeyResponseOrBuilder extends
   io.kindred.v1.ReplicaView getReplicas(int index);
   /**
    * <pre>
-   * One view for each replica, in preference order; also for those that did not answer.
+   * One view for each replica, in preference order, including replicas that didn't respond.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -37,7 +37,7 @@ public interface InspectKeyResponseOrBuilder extends
   int getReplicasCount();
   /**
    * <pre>
-   * One view for each replica, in preference order; also for those that did not answer.
+   * One view for each replica, in preference order, including replicas that didn't respond.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -46,7 +46,7 @@ public interface InspectKeyResponseOrBuilder extends
       getReplicasOrBuilderList();
   /**
    * <pre>
-   * One view for each replica, in preference order; also for those that did not answer.
+   * One view for each replica, in preference order, including replicas that didn't respond.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaView replicas = 1 [json_name = "replicas"];</code>
@@ -56,7 +56,7 @@ public interface InspectKeyResponseOrBuilder extends
 
   /**
    * <pre>
-   * All views merged: what a read at ALL would find, deletions and expired versions included.
+   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -65,7 +65,7 @@ public interface InspectKeyResponseOrBuilder extends
       getMergedList();
   /**
    * <pre>
-   * All views merged: what a read at ALL would find, deletions and expired versions included.
+   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -73,7 +73,7 @@ public interface InspectKeyResponseOrBuilder extends
   io.kindred.v1.Version getMerged(int index);
   /**
    * <pre>
-   * All views merged: what a read at ALL would find, deletions and expired versions included.
+   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -81,7 +81,7 @@ public interface InspectKeyResponseOrBuilder extends
   int getMergedCount();
   /**
    * <pre>
-   * All views merged: what a read at ALL would find, deletions and expired versions included.
+   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -90,7 +90,7 @@ public interface InspectKeyResponseOrBuilder extends
       getMergedOrBuilderList();
   /**
    * <pre>
-   * All views merged: what a read at ALL would find, deletions and expired versions included.
+   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -100,7 +100,7 @@ public interface InspectKeyResponseOrBuilder extends
 
   /**
    * <pre>
-   * What this means, in a sentence or two for people.
+   * A human-readable summary of one or two sentences.
    * </pre>
    *
    * <code>string explanation = 3 [json_name = "explanation"];</code>
@@ -109,7 +109,7 @@ public interface InspectKeyResponseOrBuilder extends
   java.lang.String getExplanation();
   /**
    * <pre>
-   * What this means, in a sentence or two for people.
+   * A human-readable summary of one or two sentences.
    * </pre>
    *
    * <code>string explanation = 3 [json_name = "explanation"];</code>

@@ -7,8 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The result of one item of a batch or a pipeline: what google.rpc.Status says of a call, without
- * google.protobuf.Any, so that every language can read it.
+ * The status of one item in a batch or a pipeline. It has the same information as `google.rpc.Status`, but doesn't use
+ * `google.protobuf.Any`, so it is easy to read in every language.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ItemStatus}
@@ -59,7 +59,7 @@ private static final long serialVersionUID = 0L;
   private int code_ = 0;
   /**
    * <pre>
-   * A google.rpc.Code, the same that a unary call would end with. 0: OK.
+   * The `google.rpc.Code` that the equivalent unary call would return. 0 means `OK`.
    * </pre>
    *
    * <code>int32 code = 1 [json_name = "code"];</code>
@@ -75,7 +75,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object message_ = "";
   /**
    * <pre>
-   * The failure in one sentence, for people. Empty if OK.
+   * A one-sentence, human-readable description of the error. It is empty on success.
    * </pre>
    *
    * <code>string message = 2 [json_name = "message"];</code>
@@ -96,7 +96,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The failure in one sentence, for people. Empty if OK.
+   * A one-sentence, human-readable description of the error. It is empty on success.
    * </pre>
    *
    * <code>string message = 2 [json_name = "message"];</code>
@@ -121,7 +121,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ErrorDetail detail_;
   /**
    * <pre>
-   * The failure, for programs. Unset if OK.
+   * The machine-readable details of the error. It is unset on success.
    * </pre>
    *
    * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -133,7 +133,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The failure, for programs. Unset if OK.
+   * The machine-readable details of the error. It is unset on success.
    * </pre>
    *
    * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -145,7 +145,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The failure, for programs. Unset if OK.
+   * The machine-readable details of the error. It is unset on success.
    * </pre>
    *
    * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -344,8 +344,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The result of one item of a batch or a pipeline: what google.rpc.Status says of a call, without
-   * google.protobuf.Any, so that every language can read it.
+   * The status of one item in a batch or a pipeline. It has the same information as `google.rpc.Status`, but doesn't use
+   * `google.protobuf.Any`, so it is easy to read in every language.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ItemStatus}
@@ -527,7 +527,7 @@ private static final long serialVersionUID = 0L;
     private int code_ ;
     /**
      * <pre>
-     * A google.rpc.Code, the same that a unary call would end with. 0: OK.
+     * The `google.rpc.Code` that the equivalent unary call would return. 0 means `OK`.
      * </pre>
      *
      * <code>int32 code = 1 [json_name = "code"];</code>
@@ -539,7 +539,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A google.rpc.Code, the same that a unary call would end with. 0: OK.
+     * The `google.rpc.Code` that the equivalent unary call would return. 0 means `OK`.
      * </pre>
      *
      * <code>int32 code = 1 [json_name = "code"];</code>
@@ -555,7 +555,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A google.rpc.Code, the same that a unary call would end with. 0: OK.
+     * The `google.rpc.Code` that the equivalent unary call would return. 0 means `OK`.
      * </pre>
      *
      * <code>int32 code = 1 [json_name = "code"];</code>
@@ -571,7 +571,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object message_ = "";
     /**
      * <pre>
-     * The failure in one sentence, for people. Empty if OK.
+     * A one-sentence, human-readable description of the error. It is empty on success.
      * </pre>
      *
      * <code>string message = 2 [json_name = "message"];</code>
@@ -591,7 +591,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The failure in one sentence, for people. Empty if OK.
+     * A one-sentence, human-readable description of the error. It is empty on success.
      * </pre>
      *
      * <code>string message = 2 [json_name = "message"];</code>
@@ -612,7 +612,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The failure in one sentence, for people. Empty if OK.
+     * A one-sentence, human-readable description of the error. It is empty on success.
      * </pre>
      *
      * <code>string message = 2 [json_name = "message"];</code>
@@ -629,7 +629,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The failure in one sentence, for people. Empty if OK.
+     * A one-sentence, human-readable description of the error. It is empty on success.
      * </pre>
      *
      * <code>string message = 2 [json_name = "message"];</code>
@@ -643,7 +643,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The failure in one sentence, for people. Empty if OK.
+     * A one-sentence, human-readable description of the error. It is empty on success.
      * </pre>
      *
      * <code>string message = 2 [json_name = "message"];</code>
@@ -665,7 +665,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ErrorDetail, io.kindred.v1.ErrorDetail.Builder, io.kindred.v1.ErrorDetailOrBuilder> detailBuilder_;
     /**
      * <pre>
-     * The failure, for programs. Unset if OK.
+     * The machine-readable details of the error. It is unset on success.
      * </pre>
      *
      * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -676,7 +676,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The failure, for programs. Unset if OK.
+     * The machine-readable details of the error. It is unset on success.
      * </pre>
      *
      * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -691,7 +691,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The failure, for programs. Unset if OK.
+     * The machine-readable details of the error. It is unset on success.
      * </pre>
      *
      * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -709,7 +709,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The failure, for programs. Unset if OK.
+     * The machine-readable details of the error. It is unset on success.
      * </pre>
      *
      * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -727,7 +727,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The failure, for programs. Unset if OK.
+     * The machine-readable details of the error. It is unset on success.
      * </pre>
      *
      * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -752,7 +752,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The failure, for programs. Unset if OK.
+     * The machine-readable details of the error. It is unset on success.
      * </pre>
      *
      * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -769,7 +769,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The failure, for programs. Unset if OK.
+     * The machine-readable details of the error. It is unset on success.
      * </pre>
      *
      * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -781,7 +781,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The failure, for programs. Unset if OK.
+     * The machine-readable details of the error. It is unset on success.
      * </pre>
      *
      * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -796,7 +796,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The failure, for programs. Unset if OK.
+     * The machine-readable details of the error. It is unset on success.
      * </pre>
      *
      * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>

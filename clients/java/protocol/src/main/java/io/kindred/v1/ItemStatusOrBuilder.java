@@ -12,7 +12,7 @@ public interface ItemStatusOrBuilder extends
 
   /**
    * <pre>
-   * A google.rpc.Code, the same that a unary call would end with. 0: OK.
+   * The `google.rpc.Code` that the equivalent unary call would return. 0 means `OK`.
    * </pre>
    *
    * <code>int32 code = 1 [json_name = "code"];</code>
@@ -22,7 +22,7 @@ public interface ItemStatusOrBuilder extends
 
   /**
    * <pre>
-   * The failure in one sentence, for people. Empty if OK.
+   * A one-sentence, human-readable description of the error. It is empty on success.
    * </pre>
    *
    * <code>string message = 2 [json_name = "message"];</code>
@@ -31,7 +31,7 @@ public interface ItemStatusOrBuilder extends
   java.lang.String getMessage();
   /**
    * <pre>
-   * The failure in one sentence, for people. Empty if OK.
+   * A one-sentence, human-readable description of the error. It is empty on success.
    * </pre>
    *
    * <code>string message = 2 [json_name = "message"];</code>
@@ -42,7 +42,7 @@ public interface ItemStatusOrBuilder extends
 
   /**
    * <pre>
-   * The failure, for programs. Unset if OK.
+   * The machine-readable details of the error. It is unset on success.
    * </pre>
    *
    * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -51,7 +51,7 @@ public interface ItemStatusOrBuilder extends
   boolean hasDetail();
   /**
    * <pre>
-   * The failure, for programs. Unset if OK.
+   * The machine-readable details of the error. It is unset on success.
    * </pre>
    *
    * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>
@@ -60,7 +60,7 @@ public interface ItemStatusOrBuilder extends
   io.kindred.v1.ErrorDetail getDetail();
   /**
    * <pre>
-   * The failure, for programs. Unset if OK.
+   * The machine-readable details of the error. It is unset on success.
    * </pre>
    *
    * <code>.kindred.v1.ErrorDetail detail = 3 [json_name = "detail"];</code>

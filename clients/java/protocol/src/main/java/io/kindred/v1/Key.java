@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Names one record: a key inside a bucket, or a key inside a group inside a bucket.
+ * The address of one record: a key in a bucket, or a key in a key group in a bucket.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Key}
@@ -62,8 +62,8 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object bucket_ = "";
   /**
    * <pre>
-   * The bucket: 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. Empty means the bucket "default".
-   * A bucket that the cluster's configuration does not name: NOT_FOUND + BUCKET_UNKNOWN.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
+   * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -84,8 +84,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The bucket: 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. Empty means the bucket "default".
-   * A bucket that the cluster's configuration does not name: NOT_FOUND + BUCKET_UNKNOWN.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
+   * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -110,7 +110,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString key_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * The key inside the bucket: 1 to 1,024 bytes, any content, compared byte by byte. Empty if the key has a group.
+   * The key within the bucket: 1 to 1,024 arbitrary bytes, compared byte by byte. It must be empty if `group` is set.
    * </pre>
    *
    * <code>bytes key = 2 [json_name = "key"];</code>
@@ -125,8 +125,11 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString group_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Keys of one group live on the same replicas, in the order of their bytes: 1 to 255 bytes. Unset or empty: no group. The first write to a
-   * group needs all members on a release that knows groups (FAILED_PRECONDITION + NOT_READY), and then there is no way back to an earlier one.
+   * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+   * unset or empty, the key has no group.
+   *
+   * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
+   * supports groups. After that write, you can't downgrade to an earlier release.
    * </pre>
    *
    * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -138,8 +141,11 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Keys of one group live on the same replicas, in the order of their bytes: 1 to 255 bytes. Unset or empty: no group. The first write to a
-   * group needs all members on a release that knows groups (FAILED_PRECONDITION + NOT_READY), and then there is no way back to an earlier one.
+   * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+   * unset or empty, the key has no group.
+   *
+   * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
+   * supports groups. After that write, you can't downgrade to an earlier release.
    * </pre>
    *
    * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -154,8 +160,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString groupKey_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * The key inside the group: 1 byte at least, and together with `group` at most 1,023. Set if and only if `group` is. The same `group_key`
-   * in another group is another record.
+   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
+   * bytes together with `group`. The same `group_key` in another group is a different record.
    * </pre>
    *
    * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>
@@ -167,8 +173,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key inside the group: 1 byte at least, and together with `group` at most 1,023. Set if and only if `group` is. The same `group_key`
-   * in another group is another record.
+   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
+   * bytes together with `group`. The same `group_key` in another group is a different record.
    * </pre>
    *
    * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>
@@ -384,7 +390,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Names one record: a key inside a bucket, or a key inside a group inside a bucket.
+   * The address of one record: a key in a bucket, or a key in a key group in a bucket.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Key}
@@ -565,8 +571,8 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object bucket_ = "";
     /**
      * <pre>
-     * The bucket: 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. Empty means the bucket "default".
-     * A bucket that the cluster's configuration does not name: NOT_FOUND + BUCKET_UNKNOWN.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
+     * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -586,8 +592,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket: 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. Empty means the bucket "default".
-     * A bucket that the cluster's configuration does not name: NOT_FOUND + BUCKET_UNKNOWN.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
+     * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -608,8 +614,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket: 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. Empty means the bucket "default".
-     * A bucket that the cluster's configuration does not name: NOT_FOUND + BUCKET_UNKNOWN.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
+     * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -626,8 +632,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket: 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. Empty means the bucket "default".
-     * A bucket that the cluster's configuration does not name: NOT_FOUND + BUCKET_UNKNOWN.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
+     * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -641,8 +647,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket: 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. Empty means the bucket "default".
-     * A bucket that the cluster's configuration does not name: NOT_FOUND + BUCKET_UNKNOWN.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
+     * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -662,7 +668,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString key_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * The key inside the bucket: 1 to 1,024 bytes, any content, compared byte by byte. Empty if the key has a group.
+     * The key within the bucket: 1 to 1,024 arbitrary bytes, compared byte by byte. It must be empty if `group` is set.
      * </pre>
      *
      * <code>bytes key = 2 [json_name = "key"];</code>
@@ -674,7 +680,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key inside the bucket: 1 to 1,024 bytes, any content, compared byte by byte. Empty if the key has a group.
+     * The key within the bucket: 1 to 1,024 arbitrary bytes, compared byte by byte. It must be empty if `group` is set.
      * </pre>
      *
      * <code>bytes key = 2 [json_name = "key"];</code>
@@ -690,7 +696,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key inside the bucket: 1 to 1,024 bytes, any content, compared byte by byte. Empty if the key has a group.
+     * The key within the bucket: 1 to 1,024 arbitrary bytes, compared byte by byte. It must be empty if `group` is set.
      * </pre>
      *
      * <code>bytes key = 2 [json_name = "key"];</code>
@@ -706,8 +712,11 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString group_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Keys of one group live on the same replicas, in the order of their bytes: 1 to 255 bytes. Unset or empty: no group. The first write to a
-     * group needs all members on a release that knows groups (FAILED_PRECONDITION + NOT_READY), and then there is no way back to an earlier one.
+     * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+     * unset or empty, the key has no group.
+     *
+     * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
+     * supports groups. After that write, you can't downgrade to an earlier release.
      * </pre>
      *
      * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -719,8 +728,11 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Keys of one group live on the same replicas, in the order of their bytes: 1 to 255 bytes. Unset or empty: no group. The first write to a
-     * group needs all members on a release that knows groups (FAILED_PRECONDITION + NOT_READY), and then there is no way back to an earlier one.
+     * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+     * unset or empty, the key has no group.
+     *
+     * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
+     * supports groups. After that write, you can't downgrade to an earlier release.
      * </pre>
      *
      * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -732,8 +744,11 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Keys of one group live on the same replicas, in the order of their bytes: 1 to 255 bytes. Unset or empty: no group. The first write to a
-     * group needs all members on a release that knows groups (FAILED_PRECONDITION + NOT_READY), and then there is no way back to an earlier one.
+     * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+     * unset or empty, the key has no group.
+     *
+     * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
+     * supports groups. After that write, you can't downgrade to an earlier release.
      * </pre>
      *
      * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -749,8 +764,11 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Keys of one group live on the same replicas, in the order of their bytes: 1 to 255 bytes. Unset or empty: no group. The first write to a
-     * group needs all members on a release that knows groups (FAILED_PRECONDITION + NOT_READY), and then there is no way back to an earlier one.
+     * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+     * unset or empty, the key has no group.
+     *
+     * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
+     * supports groups. After that write, you can't downgrade to an earlier release.
      * </pre>
      *
      * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -766,8 +784,8 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString groupKey_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * The key inside the group: 1 byte at least, and together with `group` at most 1,023. Set if and only if `group` is. The same `group_key`
-     * in another group is another record.
+     * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
+     * bytes together with `group`. The same `group_key` in another group is a different record.
      * </pre>
      *
      * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>
@@ -779,8 +797,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key inside the group: 1 byte at least, and together with `group` at most 1,023. Set if and only if `group` is. The same `group_key`
-     * in another group is another record.
+     * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
+     * bytes together with `group`. The same `group_key` in another group is a different record.
      * </pre>
      *
      * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>
@@ -792,8 +810,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key inside the group: 1 byte at least, and together with `group` at most 1,023. Set if and only if `group` is. The same `group_key`
-     * in another group is another record.
+     * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
+     * bytes together with `group`. The same `group_key` in another group is a different record.
      * </pre>
      *
      * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>
@@ -809,8 +827,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key inside the group: 1 byte at least, and together with `group` at most 1,023. Set if and only if `group` is. The same `group_key`
-     * in another group is another record.
+     * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
+     * bytes together with `group`. The same `group_key` in another group is a different record.
      * </pre>
      *
      * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * A key that has changed.
+ * A change to one key.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.KeyChange}
@@ -95,8 +95,9 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.GetResponse state_;
   /**
    * <pre>
-   * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-   * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+   * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+   * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+   * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -108,8 +109,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-   * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+   * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+   * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+   * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -121,8 +123,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-   * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+   * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+   * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+   * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -136,7 +139,8 @@ private static final long serialVersionUID = 0L;
   private boolean replayed_ = false;
   /**
    * <pre>
-   * Sent because another replica is followed now: you may have had it, and newer ones.
+   * Whether this state was sent because the watch switched to another replica. You may already have received this state
+   * or a newer one.
    * </pre>
    *
    * <code>bool replayed = 3 [json_name = "replayed"];</code>
@@ -343,7 +347,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A key that has changed.
+   * A change to one key.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.KeyChange}
@@ -690,8 +694,9 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.GetResponse, io.kindred.v1.GetResponse.Builder, io.kindred.v1.GetResponseOrBuilder> stateBuilder_;
     /**
      * <pre>
-     * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-     * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+     * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+     * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+     * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -702,8 +707,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-     * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+     * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+     * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+     * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -718,8 +724,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-     * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+     * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+     * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+     * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -737,8 +744,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-     * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+     * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+     * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+     * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -756,8 +764,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-     * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+     * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+     * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+     * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -782,8 +791,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-     * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+     * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+     * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+     * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -800,8 +810,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-     * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+     * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+     * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+     * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -813,8 +824,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-     * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+     * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+     * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+     * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -829,8 +841,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-     * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+     * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+     * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+     * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -852,7 +865,8 @@ private static final long serialVersionUID = 0L;
     private boolean replayed_ ;
     /**
      * <pre>
-     * Sent because another replica is followed now: you may have had it, and newer ones.
+     * Whether this state was sent because the watch switched to another replica. You may already have received this state
+     * or a newer one.
      * </pre>
      *
      * <code>bool replayed = 3 [json_name = "replayed"];</code>
@@ -864,7 +878,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sent because another replica is followed now: you may have had it, and newer ones.
+     * Whether this state was sent because the watch switched to another replica. You may already have received this state
+     * or a newer one.
      * </pre>
      *
      * <code>bool replayed = 3 [json_name = "replayed"];</code>
@@ -880,7 +895,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sent because another replica is followed now: you may have had it, and newer ones.
+     * Whether this state was sent because the watch switched to another replica. You may already have received this state
+     * or a newer one.
      * </pre>
      *
      * <code>bool replayed = 3 [json_name = "replayed"];</code>

@@ -39,8 +39,9 @@ public interface KeyChangeOrBuilder extends
 
   /**
    * <pre>
-   * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-   * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+   * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+   * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+   * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -49,8 +50,9 @@ public interface KeyChangeOrBuilder extends
   boolean hasState();
   /**
    * <pre>
-   * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-   * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+   * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+   * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+   * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -59,8 +61,9 @@ public interface KeyChangeOrBuilder extends
   io.kindred.v1.GetResponse getState();
   /**
    * <pre>
-   * Its state now, as Get answers it, without a report; ABSENT: deleted. Not each state in between: a key that changes quickly is sent less often. It
-   * may be sent again although nothing has changed. Between two gaps the states of a key are in causal order, but for `replayed` ones.
+   * The current state of the key as `Get` returns it, but without a report. `STATE_ABSENT` means that the key was
+   * deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
+   * Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse state = 2 [json_name = "state"];</code>
@@ -69,7 +72,8 @@ public interface KeyChangeOrBuilder extends
 
   /**
    * <pre>
-   * Sent because another replica is followed now: you may have had it, and newer ones.
+   * Whether this state was sent because the watch switched to another replica. You may already have received this state
+   * or a newer one.
    * </pre>
    *
    * <code>bool replayed = 3 [json_name = "replayed"];</code>

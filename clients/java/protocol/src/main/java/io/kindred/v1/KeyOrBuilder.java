@@ -12,8 +12,8 @@ public interface KeyOrBuilder extends
 
   /**
    * <pre>
-   * The bucket: 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. Empty means the bucket "default".
-   * A bucket that the cluster's configuration does not name: NOT_FOUND + BUCKET_UNKNOWN.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
+   * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -22,8 +22,8 @@ public interface KeyOrBuilder extends
   java.lang.String getBucket();
   /**
    * <pre>
-   * The bucket: 1 to 64 of `a`-`z`, `0`-`9`, `_`, `.`, `-`. Empty means the bucket "default".
-   * A bucket that the cluster's configuration does not name: NOT_FOUND + BUCKET_UNKNOWN.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
+   * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -34,7 +34,7 @@ public interface KeyOrBuilder extends
 
   /**
    * <pre>
-   * The key inside the bucket: 1 to 1,024 bytes, any content, compared byte by byte. Empty if the key has a group.
+   * The key within the bucket: 1 to 1,024 arbitrary bytes, compared byte by byte. It must be empty if `group` is set.
    * </pre>
    *
    * <code>bytes key = 2 [json_name = "key"];</code>
@@ -44,8 +44,11 @@ public interface KeyOrBuilder extends
 
   /**
    * <pre>
-   * Keys of one group live on the same replicas, in the order of their bytes: 1 to 255 bytes. Unset or empty: no group. The first write to a
-   * group needs all members on a release that knows groups (FAILED_PRECONDITION + NOT_READY), and then there is no way back to an earlier one.
+   * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+   * unset or empty, the key has no group.
+   *
+   * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
+   * supports groups. After that write, you can't downgrade to an earlier release.
    * </pre>
    *
    * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -54,8 +57,11 @@ public interface KeyOrBuilder extends
   boolean hasGroup();
   /**
    * <pre>
-   * Keys of one group live on the same replicas, in the order of their bytes: 1 to 255 bytes. Unset or empty: no group. The first write to a
-   * group needs all members on a release that knows groups (FAILED_PRECONDITION + NOT_READY), and then there is no way back to an earlier one.
+   * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+   * unset or empty, the key has no group.
+   *
+   * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
+   * supports groups. After that write, you can't downgrade to an earlier release.
    * </pre>
    *
    * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -65,8 +71,8 @@ public interface KeyOrBuilder extends
 
   /**
    * <pre>
-   * The key inside the group: 1 byte at least, and together with `group` at most 1,023. Set if and only if `group` is. The same `group_key`
-   * in another group is another record.
+   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
+   * bytes together with `group`. The same `group_key` in another group is a different record.
    * </pre>
    *
    * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>
@@ -75,8 +81,8 @@ public interface KeyOrBuilder extends
   boolean hasGroupKey();
   /**
    * <pre>
-   * The key inside the group: 1 byte at least, and together with `group` at most 1,023. Set if and only if `group` is. The same `group_key`
-   * in another group is another record.
+   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
+   * bytes together with `group`. The same `group_key` in another group is a different record.
    * </pre>
    *
    * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Some keys of one bucket: all that meet every bound that is set.
+ * A set of keys in one bucket. A key is in the range if it satisfies every bound that is set.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.KeyRange}
@@ -63,7 +63,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object bucket_ = "";
   /**
    * <pre>
-   * The bucket. Empty: "default".
+   * The name of the bucket. Default: the bucket `default`.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -84,7 +84,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The bucket. Empty: "default".
+   * The name of the bucket. Default: the bucket `default`.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -109,8 +109,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString group_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Only the keys of this group, and the bounds below are about Key.group_key: at most 255 bytes. Set and empty: only keys without a group. Unset:
-   * all keys of the bucket, but with any bound below only those without a group.
+   * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
+   * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
+   * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
    * </pre>
    *
    * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -122,8 +123,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Only the keys of this group, and the bounds below are about Key.group_key: at most 255 bytes. Set and empty: only keys without a group. Unset:
-   * all keys of the bucket, but with any bound below only those without a group.
+   * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
+   * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
+   * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
    * </pre>
    *
    * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -138,7 +140,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString prefix_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Only keys that begin with these bytes: at most 1,024. Default: empty, all.
+   * Limits the range to keys with this prefix, at most 1,024 bytes. Default: empty, which matches all keys.
    * </pre>
    *
    * <code>bytes prefix = 3 [json_name = "prefix"];</code>
@@ -153,7 +155,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString start_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Only this key and those after it, byte by byte: at most 1,024 bytes. Default: empty, from the first.
+   * The inclusive lower bound in byte order, at most 1,024 bytes. Default: empty, which means no lower bound.
    * </pre>
    *
    * <code>bytes start = 4 [json_name = "start"];</code>
@@ -168,7 +170,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString end_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Only keys before this one: at most 1,024 bytes. Default: empty, to the last.
+   * The exclusive upper bound in byte order, at most 1,024 bytes. Default: empty, which means no upper bound.
    * </pre>
    *
    * <code>bytes end = 5 [json_name = "end"];</code>
@@ -390,7 +392,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Some keys of one bucket: all that meet every bound that is set.
+   * A set of keys in one bucket. A key is in the range if it satisfies every bound that is set.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.KeyRange}
@@ -582,7 +584,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object bucket_ = "";
     /**
      * <pre>
-     * The bucket. Empty: "default".
+     * The name of the bucket. Default: the bucket `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -602,7 +604,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket. Empty: "default".
+     * The name of the bucket. Default: the bucket `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -623,7 +625,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket. Empty: "default".
+     * The name of the bucket. Default: the bucket `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -640,7 +642,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket. Empty: "default".
+     * The name of the bucket. Default: the bucket `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -654,7 +656,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bucket. Empty: "default".
+     * The name of the bucket. Default: the bucket `default`.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -674,8 +676,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString group_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Only the keys of this group, and the bounds below are about Key.group_key: at most 255 bytes. Set and empty: only keys without a group. Unset:
-     * all keys of the bucket, but with any bound below only those without a group.
+     * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
+     * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
+     * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
      * </pre>
      *
      * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -687,8 +690,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only the keys of this group, and the bounds below are about Key.group_key: at most 255 bytes. Set and empty: only keys without a group. Unset:
-     * all keys of the bucket, but with any bound below only those without a group.
+     * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
+     * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
+     * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
      * </pre>
      *
      * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -700,8 +704,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only the keys of this group, and the bounds below are about Key.group_key: at most 255 bytes. Set and empty: only keys without a group. Unset:
-     * all keys of the bucket, but with any bound below only those without a group.
+     * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
+     * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
+     * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
      * </pre>
      *
      * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -717,8 +722,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only the keys of this group, and the bounds below are about Key.group_key: at most 255 bytes. Set and empty: only keys without a group. Unset:
-     * all keys of the bucket, but with any bound below only those without a group.
+     * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
+     * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
+     * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
      * </pre>
      *
      * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -734,7 +740,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString prefix_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Only keys that begin with these bytes: at most 1,024. Default: empty, all.
+     * Limits the range to keys with this prefix, at most 1,024 bytes. Default: empty, which matches all keys.
      * </pre>
      *
      * <code>bytes prefix = 3 [json_name = "prefix"];</code>
@@ -746,7 +752,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only keys that begin with these bytes: at most 1,024. Default: empty, all.
+     * Limits the range to keys with this prefix, at most 1,024 bytes. Default: empty, which matches all keys.
      * </pre>
      *
      * <code>bytes prefix = 3 [json_name = "prefix"];</code>
@@ -762,7 +768,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only keys that begin with these bytes: at most 1,024. Default: empty, all.
+     * Limits the range to keys with this prefix, at most 1,024 bytes. Default: empty, which matches all keys.
      * </pre>
      *
      * <code>bytes prefix = 3 [json_name = "prefix"];</code>
@@ -778,7 +784,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString start_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Only this key and those after it, byte by byte: at most 1,024 bytes. Default: empty, from the first.
+     * The inclusive lower bound in byte order, at most 1,024 bytes. Default: empty, which means no lower bound.
      * </pre>
      *
      * <code>bytes start = 4 [json_name = "start"];</code>
@@ -790,7 +796,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only this key and those after it, byte by byte: at most 1,024 bytes. Default: empty, from the first.
+     * The inclusive lower bound in byte order, at most 1,024 bytes. Default: empty, which means no lower bound.
      * </pre>
      *
      * <code>bytes start = 4 [json_name = "start"];</code>
@@ -806,7 +812,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only this key and those after it, byte by byte: at most 1,024 bytes. Default: empty, from the first.
+     * The inclusive lower bound in byte order, at most 1,024 bytes. Default: empty, which means no lower bound.
      * </pre>
      *
      * <code>bytes start = 4 [json_name = "start"];</code>
@@ -822,7 +828,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString end_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Only keys before this one: at most 1,024 bytes. Default: empty, to the last.
+     * The exclusive upper bound in byte order, at most 1,024 bytes. Default: empty, which means no upper bound.
      * </pre>
      *
      * <code>bytes end = 5 [json_name = "end"];</code>
@@ -834,7 +840,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only keys before this one: at most 1,024 bytes. Default: empty, to the last.
+     * The exclusive upper bound in byte order, at most 1,024 bytes. Default: empty, which means no upper bound.
      * </pre>
      *
      * <code>bytes end = 5 [json_name = "end"];</code>
@@ -850,7 +856,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only keys before this one: at most 1,024 bytes. Default: empty, to the last.
+     * The exclusive upper bound in byte order, at most 1,024 bytes. Default: empty, which means no upper bound.
      * </pre>
      *
      * <code>bytes end = 5 [json_name = "end"];</code>

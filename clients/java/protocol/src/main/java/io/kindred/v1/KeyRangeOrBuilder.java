@@ -12,7 +12,7 @@ public interface KeyRangeOrBuilder extends
 
   /**
    * <pre>
-   * The bucket. Empty: "default".
+   * The name of the bucket. Default: the bucket `default`.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -21,7 +21,7 @@ public interface KeyRangeOrBuilder extends
   java.lang.String getBucket();
   /**
    * <pre>
-   * The bucket. Empty: "default".
+   * The name of the bucket. Default: the bucket `default`.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -32,8 +32,9 @@ public interface KeyRangeOrBuilder extends
 
   /**
    * <pre>
-   * Only the keys of this group, and the bounds below are about Key.group_key: at most 255 bytes. Set and empty: only keys without a group. Unset:
-   * all keys of the bucket, but with any bound below only those without a group.
+   * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
+   * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
+   * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
    * </pre>
    *
    * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -42,8 +43,9 @@ public interface KeyRangeOrBuilder extends
   boolean hasGroup();
   /**
    * <pre>
-   * Only the keys of this group, and the bounds below are about Key.group_key: at most 255 bytes. Set and empty: only keys without a group. Unset:
-   * all keys of the bucket, but with any bound below only those without a group.
+   * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
+   * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
+   * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
    * </pre>
    *
    * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -53,7 +55,7 @@ public interface KeyRangeOrBuilder extends
 
   /**
    * <pre>
-   * Only keys that begin with these bytes: at most 1,024. Default: empty, all.
+   * Limits the range to keys with this prefix, at most 1,024 bytes. Default: empty, which matches all keys.
    * </pre>
    *
    * <code>bytes prefix = 3 [json_name = "prefix"];</code>
@@ -63,7 +65,7 @@ public interface KeyRangeOrBuilder extends
 
   /**
    * <pre>
-   * Only this key and those after it, byte by byte: at most 1,024 bytes. Default: empty, from the first.
+   * The inclusive lower bound in byte order, at most 1,024 bytes. Default: empty, which means no lower bound.
    * </pre>
    *
    * <code>bytes start = 4 [json_name = "start"];</code>
@@ -73,7 +75,7 @@ public interface KeyRangeOrBuilder extends
 
   /**
    * <pre>
-   * Only keys before this one: at most 1,024 bytes. Default: empty, to the last.
+   * The exclusive upper bound in byte order, at most 1,024 bytes. Default: empty, which means no upper bound.
    * </pre>
    *
    * <code>bytes end = 5 [json_name = "end"];</code>

@@ -4,10 +4,10 @@ import static io.grpc.MethodDescriptor.generateFullMethodName;
 
 /**
  * <pre>
- * Reads and writes keys. Any node serves any request: a client needs one address and this stub.
- * Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
- * server's limit is cut to it; the server gives up a little before the client's deadline, so that the
- * detail arrives.
+ * Reads and writes keys. Any node can serve any request, so a client needs only one address.
+ * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+ * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+ * client.
  * </pre>
  */
 @io.grpc.stub.annotations.GrpcGenerated
@@ -389,17 +389,17 @@ public final class KeyValueServiceGrpc {
 
   /**
    * <pre>
-   * Reads and writes keys. Any node serves any request: a client needs one address and this stub.
-   * Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
-   * server's limit is cut to it; the server gives up a little before the client's deadline, so that the
-   * detail arrives.
+   * Reads and writes keys. Any node can serve any request, so a client needs only one address.
+   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+   * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+   * client.
    * </pre>
    */
   public interface AsyncService {
 
     /**
      * <pre>
-     * Reads a key. OK also when the key is absent: absence has a context that the next write needs.
+     * Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write.
      * </pre>
      */
     default void get(io.kindred.v1.GetRequest request,
@@ -409,7 +409,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Stores a value. With a context it supersedes exactly what that context covers.
+     * Stores a value. If the request has a context, the value replaces exactly the versions that the context covers.
      * </pre>
      */
     default void put(io.kindred.v1.PutRequest request,
@@ -419,7 +419,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Deletes a key. OK also when the key is absent. A value that raced the delete survives it.
+     * Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+     * deletion.
      * </pre>
      */
     default void delete(io.kindred.v1.DeleteRequest request,
@@ -429,7 +430,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Changes when a key expires, and nothing else about it.
+     * Changes the expiration time of a key without changing its value.
      * </pre>
      */
     default void touch(io.kindred.v1.TouchRequest request,
@@ -439,8 +440,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-     * changes that race leave no siblings.
+     * Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+     * automatically instead of creating siblings.
      * </pre>
      */
     default void update(io.kindred.v1.UpdateRequest request,
@@ -450,8 +451,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Reads many keys. Each item succeeds or fails alone; the results are streamed as they come, in
-     * any order, one for each key, matched by index. Nothing is ever left "unprocessed".
+     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
+     * order in which they complete. Use `index` to match results to keys.
      * </pre>
      */
     default void batchGet(io.kindred.v1.BatchGetRequest request,
@@ -461,8 +462,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Writes many keys. The items are independent (this is no transaction); the results are streamed
-     * as they come, in any order, one for each mutation, matched by index.
+     * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
+     * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
      * </pre>
      */
     default void batchWrite(io.kindred.v1.BatchWriteRequest request,
@@ -472,8 +473,9 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Many operations over one stream, answered in any order and matched by id: the fast path. The
-     * server handles together what arrives together; a client may have thousands in flight.
+     * Runs many operations over one stream, which gives the highest throughput. The server processes operations that
+     * arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
+     * match results to operations.
      * </pre>
      */
     default io.grpc.stub.StreamObserver<io.kindred.v1.PipelineRequest> pipeline(
@@ -483,8 +485,9 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Finds keys: all of a bucket, or those of a range. May be broken off at any time, and resumed through any node. The keys of a group come in
-     * the order of their bytes, all others in no useful order. A scan is no snapshot: what is written meanwhile may be in it or not, key by key.
+     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
+     * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
+     * snapshot: each key that is written during the scan may or may not be included.
      * </pre>
      */
     default void scan(io.kindred.v1.ScanRequest request,
@@ -494,7 +497,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Tells whether the write with a request id has happened: for use after a lost reply.
+     * Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
      * </pre>
      */
     default void getWriteOutcome(io.kindred.v1.GetWriteOutcomeRequest request,
@@ -506,10 +509,10 @@ public final class KeyValueServiceGrpc {
   /**
    * Base class for the server implementation of the service KeyValueService.
    * <pre>
-   * Reads and writes keys. Any node serves any request: a client needs one address and this stub.
-   * Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
-   * server's limit is cut to it; the server gives up a little before the client's deadline, so that the
-   * detail arrives.
+   * Reads and writes keys. Any node can serve any request, so a client needs only one address.
+   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+   * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+   * client.
    * </pre>
    */
   public static abstract class KeyValueServiceImplBase
@@ -523,10 +526,10 @@ public final class KeyValueServiceGrpc {
   /**
    * A stub to allow clients to do asynchronous rpc calls to service KeyValueService.
    * <pre>
-   * Reads and writes keys. Any node serves any request: a client needs one address and this stub.
-   * Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
-   * server's limit is cut to it; the server gives up a little before the client's deadline, so that the
-   * detail arrives.
+   * Reads and writes keys. Any node can serve any request, so a client needs only one address.
+   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+   * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+   * client.
    * </pre>
    */
   public static final class KeyValueServiceStub
@@ -544,7 +547,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Reads a key. OK also when the key is absent: absence has a context that the next write needs.
+     * Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write.
      * </pre>
      */
     public void get(io.kindred.v1.GetRequest request,
@@ -555,7 +558,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Stores a value. With a context it supersedes exactly what that context covers.
+     * Stores a value. If the request has a context, the value replaces exactly the versions that the context covers.
      * </pre>
      */
     public void put(io.kindred.v1.PutRequest request,
@@ -566,7 +569,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Deletes a key. OK also when the key is absent. A value that raced the delete survives it.
+     * Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+     * deletion.
      * </pre>
      */
     public void delete(io.kindred.v1.DeleteRequest request,
@@ -577,7 +581,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Changes when a key expires, and nothing else about it.
+     * Changes the expiration time of a key without changing its value.
      * </pre>
      */
     public void touch(io.kindred.v1.TouchRequest request,
@@ -588,8 +592,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-     * changes that race leave no siblings.
+     * Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+     * automatically instead of creating siblings.
      * </pre>
      */
     public void update(io.kindred.v1.UpdateRequest request,
@@ -600,8 +604,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Reads many keys. Each item succeeds or fails alone; the results are streamed as they come, in
-     * any order, one for each key, matched by index. Nothing is ever left "unprocessed".
+     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
+     * order in which they complete. Use `index` to match results to keys.
      * </pre>
      */
     public void batchGet(io.kindred.v1.BatchGetRequest request,
@@ -612,8 +616,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Writes many keys. The items are independent (this is no transaction); the results are streamed
-     * as they come, in any order, one for each mutation, matched by index.
+     * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
+     * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
      * </pre>
      */
     public void batchWrite(io.kindred.v1.BatchWriteRequest request,
@@ -624,8 +628,9 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Many operations over one stream, answered in any order and matched by id: the fast path. The
-     * server handles together what arrives together; a client may have thousands in flight.
+     * Runs many operations over one stream, which gives the highest throughput. The server processes operations that
+     * arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
+     * match results to operations.
      * </pre>
      */
     public io.grpc.stub.StreamObserver<io.kindred.v1.PipelineRequest> pipeline(
@@ -636,8 +641,9 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Finds keys: all of a bucket, or those of a range. May be broken off at any time, and resumed through any node. The keys of a group come in
-     * the order of their bytes, all others in no useful order. A scan is no snapshot: what is written meanwhile may be in it or not, key by key.
+     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
+     * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
+     * snapshot: each key that is written during the scan may or may not be included.
      * </pre>
      */
     public void scan(io.kindred.v1.ScanRequest request,
@@ -648,7 +654,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Tells whether the write with a request id has happened: for use after a lost reply.
+     * Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
      * </pre>
      */
     public void getWriteOutcome(io.kindred.v1.GetWriteOutcomeRequest request,
@@ -661,10 +667,10 @@ public final class KeyValueServiceGrpc {
   /**
    * A stub to allow clients to do synchronous rpc calls to service KeyValueService.
    * <pre>
-   * Reads and writes keys. Any node serves any request: a client needs one address and this stub.
-   * Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
-   * server's limit is cut to it; the server gives up a little before the client's deadline, so that the
-   * detail arrives.
+   * Reads and writes keys. Any node can serve any request, so a client needs only one address.
+   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+   * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+   * client.
    * </pre>
    */
   public static final class KeyValueServiceBlockingV2Stub
@@ -682,7 +688,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Reads a key. OK also when the key is absent: absence has a context that the next write needs.
+     * Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write.
      * </pre>
      */
     public io.kindred.v1.GetResponse get(io.kindred.v1.GetRequest request) throws io.grpc.StatusException {
@@ -692,7 +698,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Stores a value. With a context it supersedes exactly what that context covers.
+     * Stores a value. If the request has a context, the value replaces exactly the versions that the context covers.
      * </pre>
      */
     public io.kindred.v1.PutResponse put(io.kindred.v1.PutRequest request) throws io.grpc.StatusException {
@@ -702,7 +708,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Deletes a key. OK also when the key is absent. A value that raced the delete survives it.
+     * Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+     * deletion.
      * </pre>
      */
     public io.kindred.v1.DeleteResponse delete(io.kindred.v1.DeleteRequest request) throws io.grpc.StatusException {
@@ -712,7 +719,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Changes when a key expires, and nothing else about it.
+     * Changes the expiration time of a key without changing its value.
      * </pre>
      */
     public io.kindred.v1.TouchResponse touch(io.kindred.v1.TouchRequest request) throws io.grpc.StatusException {
@@ -722,8 +729,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-     * changes that race leave no siblings.
+     * Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+     * automatically instead of creating siblings.
      * </pre>
      */
     public io.kindred.v1.UpdateResponse update(io.kindred.v1.UpdateRequest request) throws io.grpc.StatusException {
@@ -733,8 +740,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Reads many keys. Each item succeeds or fails alone; the results are streamed as they come, in
-     * any order, one for each key, matched by index. Nothing is ever left "unprocessed".
+     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
+     * order in which they complete. Use `index` to match results to keys.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -746,8 +753,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Writes many keys. The items are independent (this is no transaction); the results are streamed
-     * as they come, in any order, one for each mutation, matched by index.
+     * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
+     * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -759,8 +766,9 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Many operations over one stream, answered in any order and matched by id: the fast path. The
-     * server handles together what arrives together; a client may have thousands in flight.
+     * Runs many operations over one stream, which gives the highest throughput. The server processes operations that
+     * arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
+     * match results to operations.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -772,8 +780,9 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Finds keys: all of a bucket, or those of a range. May be broken off at any time, and resumed through any node. The keys of a group come in
-     * the order of their bytes, all others in no useful order. A scan is no snapshot: what is written meanwhile may be in it or not, key by key.
+     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
+     * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
+     * snapshot: each key that is written during the scan may or may not be included.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -785,7 +794,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Tells whether the write with a request id has happened: for use after a lost reply.
+     * Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
      * </pre>
      */
     public io.kindred.v1.GetWriteOutcomeResponse getWriteOutcome(io.kindred.v1.GetWriteOutcomeRequest request) throws io.grpc.StatusException {
@@ -797,10 +806,10 @@ public final class KeyValueServiceGrpc {
   /**
    * A stub to allow clients to do limited synchronous rpc calls to service KeyValueService.
    * <pre>
-   * Reads and writes keys. Any node serves any request: a client needs one address and this stub.
-   * Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
-   * server's limit is cut to it; the server gives up a little before the client's deadline, so that the
-   * detail arrives.
+   * Reads and writes keys. Any node can serve any request, so a client needs only one address.
+   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+   * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+   * client.
    * </pre>
    */
   public static final class KeyValueServiceBlockingStub
@@ -818,7 +827,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Reads a key. OK also when the key is absent: absence has a context that the next write needs.
+     * Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write.
      * </pre>
      */
     public io.kindred.v1.GetResponse get(io.kindred.v1.GetRequest request) {
@@ -828,7 +837,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Stores a value. With a context it supersedes exactly what that context covers.
+     * Stores a value. If the request has a context, the value replaces exactly the versions that the context covers.
      * </pre>
      */
     public io.kindred.v1.PutResponse put(io.kindred.v1.PutRequest request) {
@@ -838,7 +847,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Deletes a key. OK also when the key is absent. A value that raced the delete survives it.
+     * Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+     * deletion.
      * </pre>
      */
     public io.kindred.v1.DeleteResponse delete(io.kindred.v1.DeleteRequest request) {
@@ -848,7 +858,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Changes when a key expires, and nothing else about it.
+     * Changes the expiration time of a key without changing its value.
      * </pre>
      */
     public io.kindred.v1.TouchResponse touch(io.kindred.v1.TouchRequest request) {
@@ -858,8 +868,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-     * changes that race leave no siblings.
+     * Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+     * automatically instead of creating siblings.
      * </pre>
      */
     public io.kindred.v1.UpdateResponse update(io.kindred.v1.UpdateRequest request) {
@@ -869,8 +879,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Reads many keys. Each item succeeds or fails alone; the results are streamed as they come, in
-     * any order, one for each key, matched by index. Nothing is ever left "unprocessed".
+     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
+     * order in which they complete. Use `index` to match results to keys.
      * </pre>
      */
     public java.util.Iterator<io.kindred.v1.BatchGetResponse> batchGet(
@@ -881,8 +891,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Writes many keys. The items are independent (this is no transaction); the results are streamed
-     * as they come, in any order, one for each mutation, matched by index.
+     * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
+     * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
      * </pre>
      */
     public java.util.Iterator<io.kindred.v1.BatchWriteResponse> batchWrite(
@@ -893,8 +903,9 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Finds keys: all of a bucket, or those of a range. May be broken off at any time, and resumed through any node. The keys of a group come in
-     * the order of their bytes, all others in no useful order. A scan is no snapshot: what is written meanwhile may be in it or not, key by key.
+     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
+     * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
+     * snapshot: each key that is written during the scan may or may not be included.
      * </pre>
      */
     public java.util.Iterator<io.kindred.v1.ScanResponse> scan(
@@ -905,7 +916,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Tells whether the write with a request id has happened: for use after a lost reply.
+     * Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
      * </pre>
      */
     public io.kindred.v1.GetWriteOutcomeResponse getWriteOutcome(io.kindred.v1.GetWriteOutcomeRequest request) {
@@ -917,10 +928,10 @@ public final class KeyValueServiceGrpc {
   /**
    * A stub to allow clients to do ListenableFuture-style rpc calls to service KeyValueService.
    * <pre>
-   * Reads and writes keys. Any node serves any request: a client needs one address and this stub.
-   * Every failure carries an ErrorDetail in `grpc-status-details-bin`. A deadline longer than the
-   * server's limit is cut to it; the server gives up a little before the client's deadline, so that the
-   * detail arrives.
+   * Reads and writes keys. Any node can serve any request, so a client needs only one address.
+   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
+   * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
+   * client.
    * </pre>
    */
   public static final class KeyValueServiceFutureStub
@@ -938,7 +949,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Reads a key. OK also when the key is absent: absence has a context that the next write needs.
+     * Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.GetResponse> get(
@@ -949,7 +960,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Stores a value. With a context it supersedes exactly what that context covers.
+     * Stores a value. If the request has a context, the value replaces exactly the versions that the context covers.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.PutResponse> put(
@@ -960,7 +971,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Deletes a key. OK also when the key is absent. A value that raced the delete survives it.
+     * Deletes a key. The call succeeds even if the key is absent. A value that is written concurrently survives the
+     * deletion.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.DeleteResponse> delete(
@@ -971,7 +983,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Changes when a key expires, and nothing else about it.
+     * Changes the expiration time of a key without changing its value.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.TouchResponse> touch(
@@ -982,8 +994,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Changes a value that merges by itself: a counter, a set, and others. Needs no read before it, and
-     * changes that race leave no siblings.
+     * Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
+     * automatically instead of creating siblings.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.UpdateResponse> update(
@@ -994,7 +1006,7 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Tells whether the write with a request id has happened: for use after a lost reply.
+     * Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.GetWriteOutcomeResponse> getWriteOutcome(

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks for one page of the list of buckets.
+ * A request for one page of buckets.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ListBucketsRequest}
@@ -57,7 +57,7 @@ private static final long serialVersionUID = 0L;
   private int pageSize_ = 0;
   /**
    * <pre>
-   * At most this many buckets: up to 1,000. 0 (default): 1,000.
+   * The maximum number of buckets to return, up to 1,000. Default: 0, which means 1,000.
    * </pre>
    *
    * <code>uint32 page_size = 1 [json_name = "pageSize"];</code>
@@ -73,7 +73,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object pageToken_ = "";
   /**
    * <pre>
-   * Where to go on: ListBucketsResponse.next_page_token of the page before. Empty: from the start.
+   * The `ListBucketsResponse.next_page_token` of the previous page. Leave it empty for the first page.
    * </pre>
    *
    * <code>string page_token = 2 [json_name = "pageToken"];</code>
@@ -94,7 +94,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Where to go on: ListBucketsResponse.next_page_token of the page before. Empty: from the start.
+   * The `ListBucketsResponse.next_page_token` of the previous page. Leave it empty for the first page.
    * </pre>
    *
    * <code>string page_token = 2 [json_name = "pageToken"];</code>
@@ -288,7 +288,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks for one page of the list of buckets.
+   * A request for one page of buckets.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ListBucketsRequest}
@@ -441,7 +441,7 @@ private static final long serialVersionUID = 0L;
     private int pageSize_ ;
     /**
      * <pre>
-     * At most this many buckets: up to 1,000. 0 (default): 1,000.
+     * The maximum number of buckets to return, up to 1,000. Default: 0, which means 1,000.
      * </pre>
      *
      * <code>uint32 page_size = 1 [json_name = "pageSize"];</code>
@@ -453,7 +453,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most this many buckets: up to 1,000. 0 (default): 1,000.
+     * The maximum number of buckets to return, up to 1,000. Default: 0, which means 1,000.
      * </pre>
      *
      * <code>uint32 page_size = 1 [json_name = "pageSize"];</code>
@@ -469,7 +469,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most this many buckets: up to 1,000. 0 (default): 1,000.
+     * The maximum number of buckets to return, up to 1,000. Default: 0, which means 1,000.
      * </pre>
      *
      * <code>uint32 page_size = 1 [json_name = "pageSize"];</code>
@@ -485,7 +485,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object pageToken_ = "";
     /**
      * <pre>
-     * Where to go on: ListBucketsResponse.next_page_token of the page before. Empty: from the start.
+     * The `ListBucketsResponse.next_page_token` of the previous page. Leave it empty for the first page.
      * </pre>
      *
      * <code>string page_token = 2 [json_name = "pageToken"];</code>
@@ -505,7 +505,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where to go on: ListBucketsResponse.next_page_token of the page before. Empty: from the start.
+     * The `ListBucketsResponse.next_page_token` of the previous page. Leave it empty for the first page.
      * </pre>
      *
      * <code>string page_token = 2 [json_name = "pageToken"];</code>
@@ -526,7 +526,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where to go on: ListBucketsResponse.next_page_token of the page before. Empty: from the start.
+     * The `ListBucketsResponse.next_page_token` of the previous page. Leave it empty for the first page.
      * </pre>
      *
      * <code>string page_token = 2 [json_name = "pageToken"];</code>
@@ -543,7 +543,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where to go on: ListBucketsResponse.next_page_token of the page before. Empty: from the start.
+     * The `ListBucketsResponse.next_page_token` of the previous page. Leave it empty for the first page.
      * </pre>
      *
      * <code>string page_token = 2 [json_name = "pageToken"];</code>
@@ -557,7 +557,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where to go on: ListBucketsResponse.next_page_token of the page before. Empty: from the start.
+     * The `ListBucketsResponse.next_page_token` of the previous page. Leave it empty for the first page.
      * </pre>
      *
      * <code>string page_token = 2 [json_name = "pageToken"];</code>

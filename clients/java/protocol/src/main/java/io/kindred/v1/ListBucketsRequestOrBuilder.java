@@ -12,7 +12,7 @@ public interface ListBucketsRequestOrBuilder extends
 
   /**
    * <pre>
-   * At most this many buckets: up to 1,000. 0 (default): 1,000.
+   * The maximum number of buckets to return, up to 1,000. Default: 0, which means 1,000.
    * </pre>
    *
    * <code>uint32 page_size = 1 [json_name = "pageSize"];</code>
@@ -22,7 +22,7 @@ public interface ListBucketsRequestOrBuilder extends
 
   /**
    * <pre>
-   * Where to go on: ListBucketsResponse.next_page_token of the page before. Empty: from the start.
+   * The `ListBucketsResponse.next_page_token` of the previous page. Leave it empty for the first page.
    * </pre>
    *
    * <code>string page_token = 2 [json_name = "pageToken"];</code>
@@ -31,7 +31,7 @@ public interface ListBucketsRequestOrBuilder extends
   java.lang.String getPageToken();
   /**
    * <pre>
-   * Where to go on: ListBucketsResponse.next_page_token of the page before. Empty: from the start.
+   * The `ListBucketsResponse.next_page_token` of the previous page. Leave it empty for the first page.
    * </pre>
    *
    * <code>string page_token = 2 [json_name = "pageToken"];</code>

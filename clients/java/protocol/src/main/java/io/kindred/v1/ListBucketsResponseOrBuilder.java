@@ -56,7 +56,7 @@ public interface ListBucketsResponseOrBuilder extends
 
   /**
    * <pre>
-   * Where the next page starts. Empty: there is none.
+   * The token for the next page. It is empty on the last page.
    * </pre>
    *
    * <code>string next_page_token = 2 [json_name = "nextPageToken"];</code>
@@ -65,7 +65,7 @@ public interface ListBucketsResponseOrBuilder extends
   java.lang.String getNextPageToken();
   /**
    * <pre>
-   * Where the next page starts. Empty: there is none.
+   * The token for the next page. It is empty on the last page.
    * </pre>
    *
    * <code>string next_page_token = 2 [json_name = "nextPageToken"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks for the operations.
+ * A request for the node's operations.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ListOperationsRequest}
@@ -56,7 +56,7 @@ private static final long serialVersionUID = 0L;
   private boolean runningOnly_ = false;
   /**
    * <pre>
-   * Leave out those that have ended.
+   * Whether to leave out operations that have ended.
    * </pre>
    *
    * <code>bool running_only = 1 [json_name = "runningOnly"];</code>
@@ -231,7 +231,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks for the operations.
+   * A request for the node's operations.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ListOperationsRequest}
@@ -370,7 +370,7 @@ private static final long serialVersionUID = 0L;
     private boolean runningOnly_ ;
     /**
      * <pre>
-     * Leave out those that have ended.
+     * Whether to leave out operations that have ended.
      * </pre>
      *
      * <code>bool running_only = 1 [json_name = "runningOnly"];</code>
@@ -382,7 +382,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave out those that have ended.
+     * Whether to leave out operations that have ended.
      * </pre>
      *
      * <code>bool running_only = 1 [json_name = "runningOnly"];</code>
@@ -398,7 +398,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave out those that have ended.
+     * Whether to leave out operations that have ended.
      * </pre>
      *
      * <code>bool running_only = 1 [json_name = "runningOnly"];</code>

@@ -12,7 +12,7 @@ public interface ListOperationsRequestOrBuilder extends
 
   /**
    * <pre>
-   * Leave out those that have ended.
+   * Whether to leave out operations that have ended.
    * </pre>
    *
    * <code>bool running_only = 1 [json_name = "runningOnly"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The operations.
+ * The node's operations.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ListOperationsResponse}
@@ -58,7 +58,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.LongRunning> operations_;
   /**
    * <pre>
-   * Newest first.
+   * The operations, newest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -69,7 +69,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Newest first.
+   * The operations, newest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -81,7 +81,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Newest first.
+   * The operations, newest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -92,7 +92,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Newest first.
+   * The operations, newest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -103,7 +103,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Newest first.
+   * The operations, newest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -284,7 +284,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The operations.
+   * The node's operations.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ListOperationsResponse}
@@ -481,7 +481,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -495,7 +495,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -509,7 +509,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -523,7 +523,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -542,7 +542,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -560,7 +560,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -578,7 +578,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -597,7 +597,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -615,7 +615,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -633,7 +633,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -652,7 +652,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -669,7 +669,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -686,7 +686,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -697,7 +697,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -711,7 +711,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -726,7 +726,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -737,7 +737,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -749,7 +749,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Newest first.
+     * The operations, newest first.
      * </pre>
      *
      * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>

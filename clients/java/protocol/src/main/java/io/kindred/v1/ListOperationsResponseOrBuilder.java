@@ -12,7 +12,7 @@ public interface ListOperationsResponseOrBuilder extends
 
   /**
    * <pre>
-   * Newest first.
+   * The operations, newest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -21,7 +21,7 @@ public interface ListOperationsResponseOrBuilder extends
       getOperationsList();
   /**
    * <pre>
-   * Newest first.
+   * The operations, newest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -29,7 +29,7 @@ public interface ListOperationsResponseOrBuilder extends
   io.kindred.v1.LongRunning getOperations(int index);
   /**
    * <pre>
-   * Newest first.
+   * The operations, newest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -37,7 +37,7 @@ public interface ListOperationsResponseOrBuilder extends
   int getOperationsCount();
   /**
    * <pre>
-   * Newest first.
+   * The operations, newest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>
@@ -46,7 +46,7 @@ public interface ListOperationsResponseOrBuilder extends
       getOperationsOrBuilderList();
   /**
    * <pre>
-   * Newest first.
+   * The operations, newest first.
    * </pre>
    *
    * <code>repeated .kindred.v1.LongRunning operations = 1 [json_name = "operations"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Where one key lives.
+ * The location of one key.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.LocateResponse}
@@ -59,7 +59,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object token_ = "";
   /**
    * <pre>
-   * The place of the key on the ring: 16 lower-case hexadecimal digits.
+   * The position of the key on the hash ring, as 16 lowercase hexadecimal digits.
    * </pre>
    *
    * <code>string token = 1 [json_name = "token"];</code>
@@ -80,7 +80,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The place of the key on the ring: 16 lower-case hexadecimal digits.
+   * The position of the key on the hash ring, as 16 lowercase hexadecimal digits.
    * </pre>
    *
    * <code>string token = 1 [json_name = "token"];</code>
@@ -106,8 +106,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.ReplicaPlace> replicas_;
   /**
    * <pre>
-   * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-   * hints for those that are down.
+   * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+   * unavailable replicas.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -118,8 +118,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-   * hints for those that are down.
+   * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+   * unavailable replicas.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -131,8 +131,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-   * hints for those that are down.
+   * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+   * unavailable replicas.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -143,8 +143,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-   * hints for those that are down.
+   * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+   * unavailable replicas.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -155,8 +155,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-   * hints for those that are down.
+   * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+   * unavailable replicas.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -171,7 +171,7 @@ private static final long serialVersionUID = 0L;
   private long topologyEpoch_ = 0L;
   /**
    * <pre>
-   * The version of the layout that says so.
+   * The map version that this location is based on.
    * </pre>
    *
    * <code>uint64 topology_epoch = 3 [json_name = "topologyEpoch"];</code>
@@ -374,7 +374,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Where one key lives.
+   * The location of one key.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.LocateResponse}
@@ -586,7 +586,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object token_ = "";
     /**
      * <pre>
-     * The place of the key on the ring: 16 lower-case hexadecimal digits.
+     * The position of the key on the hash ring, as 16 lowercase hexadecimal digits.
      * </pre>
      *
      * <code>string token = 1 [json_name = "token"];</code>
@@ -606,7 +606,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The place of the key on the ring: 16 lower-case hexadecimal digits.
+     * The position of the key on the hash ring, as 16 lowercase hexadecimal digits.
      * </pre>
      *
      * <code>string token = 1 [json_name = "token"];</code>
@@ -627,7 +627,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The place of the key on the ring: 16 lower-case hexadecimal digits.
+     * The position of the key on the hash ring, as 16 lowercase hexadecimal digits.
      * </pre>
      *
      * <code>string token = 1 [json_name = "token"];</code>
@@ -644,7 +644,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The place of the key on the ring: 16 lower-case hexadecimal digits.
+     * The position of the key on the hash ring, as 16 lowercase hexadecimal digits.
      * </pre>
      *
      * <code>string token = 1 [json_name = "token"];</code>
@@ -658,7 +658,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The place of the key on the ring: 16 lower-case hexadecimal digits.
+     * The position of the key on the hash ring, as 16 lowercase hexadecimal digits.
      * </pre>
      *
      * <code>string token = 1 [json_name = "token"];</code>
@@ -689,8 +689,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -704,8 +704,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -719,8 +719,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -734,8 +734,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -754,8 +754,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -773,8 +773,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -792,8 +792,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -812,8 +812,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -831,8 +831,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -850,8 +850,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -870,8 +870,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -888,8 +888,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -906,8 +906,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -918,8 +918,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -933,8 +933,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -949,8 +949,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -961,8 +961,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -974,8 +974,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-     * hints for those that are down.
+     * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+     * unavailable replicas.
      * </pre>
      *
      * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -1002,7 +1002,7 @@ private static final long serialVersionUID = 0L;
     private long topologyEpoch_ ;
     /**
      * <pre>
-     * The version of the layout that says so.
+     * The map version that this location is based on.
      * </pre>
      *
      * <code>uint64 topology_epoch = 3 [json_name = "topologyEpoch"];</code>
@@ -1014,7 +1014,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The version of the layout that says so.
+     * The map version that this location is based on.
      * </pre>
      *
      * <code>uint64 topology_epoch = 3 [json_name = "topologyEpoch"];</code>
@@ -1030,7 +1030,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The version of the layout that says so.
+     * The map version that this location is based on.
      * </pre>
      *
      * <code>uint64 topology_epoch = 3 [json_name = "topologyEpoch"];</code>

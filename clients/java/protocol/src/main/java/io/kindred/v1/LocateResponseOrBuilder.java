@@ -12,7 +12,7 @@ public interface LocateResponseOrBuilder extends
 
   /**
    * <pre>
-   * The place of the key on the ring: 16 lower-case hexadecimal digits.
+   * The position of the key on the hash ring, as 16 lowercase hexadecimal digits.
    * </pre>
    *
    * <code>string token = 1 [json_name = "token"];</code>
@@ -21,7 +21,7 @@ public interface LocateResponseOrBuilder extends
   java.lang.String getToken();
   /**
    * <pre>
-   * The place of the key on the ring: 16 lower-case hexadecimal digits.
+   * The position of the key on the hash ring, as 16 lowercase hexadecimal digits.
    * </pre>
    *
    * <code>string token = 1 [json_name = "token"];</code>
@@ -32,8 +32,8 @@ public interface LocateResponseOrBuilder extends
 
   /**
    * <pre>
-   * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-   * hints for those that are down.
+   * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+   * unavailable replicas.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -42,8 +42,8 @@ public interface LocateResponseOrBuilder extends
       getReplicasList();
   /**
    * <pre>
-   * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-   * hints for those that are down.
+   * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+   * unavailable replicas.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -51,8 +51,8 @@ public interface LocateResponseOrBuilder extends
   io.kindred.v1.ReplicaPlace getReplicas(int index);
   /**
    * <pre>
-   * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-   * hints for those that are down.
+   * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+   * unavailable replicas.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -60,8 +60,8 @@ public interface LocateResponseOrBuilder extends
   int getReplicasCount();
   /**
    * <pre>
-   * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-   * hints for those that are down.
+   * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+   * unavailable replicas.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -70,8 +70,8 @@ public interface LocateResponseOrBuilder extends
       getReplicasOrBuilderList();
   /**
    * <pre>
-   * The replicas of the key in preference order: first its N home replicas, then the nodes that keep
-   * hints for those that are down.
+   * The nodes for the key in preference order: first its N replicas, and then the fallback nodes that store hints for
+   * unavailable replicas.
    * </pre>
    *
    * <code>repeated .kindred.v1.ReplicaPlace replicas = 2 [json_name = "replicas"];</code>
@@ -81,7 +81,7 @@ public interface LocateResponseOrBuilder extends
 
   /**
    * <pre>
-   * The version of the layout that says so.
+   * The map version that this location is based on.
    * </pre>
    *
    * <code>uint64 topology_epoch = 3 [json_name = "topologyEpoch"];</code>

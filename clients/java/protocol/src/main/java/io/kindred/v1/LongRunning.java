@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Work that goes on while nobody waits.
+ * An operation that runs in the background.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.LongRunning}
@@ -72,7 +72,7 @@ private static final long serialVersionUID = 0L;
 
   /**
    * <pre>
-   * How far it is.
+   * The state of a long-running operation.
    * </pre>
    *
    * Protobuf enum {@code kindred.v1.LongRunning.State}
@@ -89,7 +89,7 @@ private static final long serialVersionUID = 0L;
     STATE_UNSPECIFIED(0),
     /**
      * <pre>
-     * At work.
+     * The operation is running.
      * </pre>
      *
      * <code>STATE_RUNNING = 1;</code>
@@ -97,7 +97,7 @@ private static final long serialVersionUID = 0L;
     STATE_RUNNING(1),
     /**
      * <pre>
-     * Finished.
+     * The operation finished.
      * </pre>
      *
      * <code>STATE_DONE = 2;</code>
@@ -105,7 +105,7 @@ private static final long serialVersionUID = 0L;
     STATE_DONE(2),
     /**
      * <pre>
-     * Gave up: see error.
+     * The operation failed. See `LongRunning.error`.
      * </pre>
      *
      * <code>STATE_FAILED = 3;</code>
@@ -113,7 +113,7 @@ private static final long serialVersionUID = 0L;
     STATE_FAILED(3),
     /**
      * <pre>
-     * Stopped by CancelOperation.
+     * The operation was stopped by `CancelOperation`.
      * </pre>
      *
      * <code>STATE_CANCELLED = 4;</code>
@@ -141,7 +141,7 @@ private static final long serialVersionUID = 0L;
     public static final int STATE_UNSPECIFIED_VALUE = 0;
     /**
      * <pre>
-     * At work.
+     * The operation is running.
      * </pre>
      *
      * <code>STATE_RUNNING = 1;</code>
@@ -149,7 +149,7 @@ private static final long serialVersionUID = 0L;
     public static final int STATE_RUNNING_VALUE = 1;
     /**
      * <pre>
-     * Finished.
+     * The operation finished.
      * </pre>
      *
      * <code>STATE_DONE = 2;</code>
@@ -157,7 +157,7 @@ private static final long serialVersionUID = 0L;
     public static final int STATE_DONE_VALUE = 2;
     /**
      * <pre>
-     * Gave up: see error.
+     * The operation failed. See `LongRunning.error`.
      * </pre>
      *
      * <code>STATE_FAILED = 3;</code>
@@ -165,7 +165,7 @@ private static final long serialVersionUID = 0L;
     public static final int STATE_FAILED_VALUE = 3;
     /**
      * <pre>
-     * Stopped by CancelOperation.
+     * The operation was stopped by `CancelOperation`.
      * </pre>
      *
      * <code>STATE_CANCELLED = 4;</code>
@@ -264,7 +264,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object id_ = "";
   /**
    * <pre>
-   * Its name, unique on its node.
+   * The ID of the operation, which is unique on its node.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -285,7 +285,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Its name, unique on its node.
+   * The ID of the operation, which is unique on its node.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -311,7 +311,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object kind_ = "";
   /**
    * <pre>
-   * What it is: "repair" or "delete".
+   * The kind of operation: `repair` or `delete`.
    * </pre>
    *
    * <code>string kind = 2 [json_name = "kind"];</code>
@@ -332,7 +332,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What it is: "repair" or "delete".
+   * The kind of operation: `repair` or `delete`.
    * </pre>
    *
    * <code>string kind = 2 [json_name = "kind"];</code>
@@ -357,7 +357,7 @@ private static final long serialVersionUID = 0L;
   private int state_ = 0;
   /**
    * <pre>
-   * How far it is.
+   * The state of the operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning.State state = 3 [json_name = "state"];</code>
@@ -368,7 +368,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far it is.
+   * The state of the operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning.State state = 3 [json_name = "state"];</code>
@@ -383,7 +383,7 @@ private static final long serialVersionUID = 0L;
   private double progress_ = 0D;
   /**
    * <pre>
-   * How much of it is done: 0 to 1.
+   * The fraction of the work that is done, from 0 to 1.
    * </pre>
    *
    * <code>double progress = 4 [json_name = "progress"];</code>
@@ -398,7 +398,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Timestamp startedAt_;
   /**
    * <pre>
-   * When it began.
+   * When the operation started.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -410,7 +410,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * When it began.
+   * When the operation started.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -422,7 +422,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * When it began.
+   * When the operation started.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -436,7 +436,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Timestamp finishedAt_;
   /**
    * <pre>
-   * When it ended. Unset: it has not.
+   * When the operation ended. It is unset while the operation is running.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -448,7 +448,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * When it ended. Unset: it has not.
+   * When the operation ended. It is unset while the operation is running.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -460,7 +460,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * When it ended. Unset: it has not.
+   * When the operation ended. It is unset while the operation is running.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -498,10 +498,14 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-   * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-   * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-   * were up: start it again).
+   * The work done so far, by counter name. Each name includes its unit.
+   *
+   * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+   * that were unavailable or not ready, and `detail` lists them.
+   *
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+   * during the deletion or had too few available replicas. Start the deletion again to remove them.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -522,10 +526,14 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-   * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-   * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-   * were up: start it again).
+   * The work done so far, by counter name. Each name includes its unit.
+   *
+   * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+   * that were unavailable or not ready, and `detail` lists them.
+   *
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+   * during the deletion or had too few available replicas. Start the deletion again to remove them.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -536,10 +544,14 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-   * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-   * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-   * were up: start it again).
+   * The work done so far, by counter name. Each name includes its unit.
+   *
+   * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+   * that were unavailable or not ready, and `detail` lists them.
+   *
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+   * during the deletion or had too few available replicas. Start the deletion again to remove them.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -555,10 +567,14 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-   * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-   * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-   * were up: start it again).
+   * The work done so far, by counter name. Each name includes its unit.
+   *
+   * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+   * that were unavailable or not ready, and `detail` lists them.
+   *
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+   * during the deletion or had too few available replicas. Start the deletion again to remove them.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -579,7 +595,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ItemStatus error_;
   /**
    * <pre>
-   * Why it gave up. Unset: it did not.
+   * Why the operation failed. It is unset unless the operation failed.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -591,7 +607,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why it gave up. Unset: it did not.
+   * Why the operation failed. It is unset unless the operation failed.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -603,7 +619,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why it gave up. Unset: it did not.
+   * Why the operation failed. It is unset unless the operation failed.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -618,7 +634,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object nodeId_ = "";
   /**
    * <pre>
-   * The node that does it.
+   * The ID of the node that runs the operation.
    * </pre>
    *
    * <code>string node_id = 9 [json_name = "nodeId"];</code>
@@ -639,7 +655,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The node that does it.
+   * The ID of the node that runs the operation.
    * </pre>
    *
    * <code>string node_id = 9 [json_name = "nodeId"];</code>
@@ -665,7 +681,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object detail_ = "";
   /**
    * <pre>
-   * What it is doing, in a sentence for people.
+   * A one-sentence, human-readable description of what the operation is doing.
    * </pre>
    *
    * <code>string detail = 10 [json_name = "detail"];</code>
@@ -686,7 +702,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What it is doing, in a sentence for people.
+   * A one-sentence, human-readable description of what the operation is doing.
    * </pre>
    *
    * <code>string detail = 10 [json_name = "detail"];</code>
@@ -711,7 +727,7 @@ private static final long serialVersionUID = 0L;
   private boolean dryRun_ = false;
   /**
    * <pre>
-   * It only counts, and changes nothing.
+   * Whether the operation only counts keys and changes nothing.
    * </pre>
    *
    * <code>bool dry_run = 11 [json_name = "dryRun"];</code>
@@ -727,7 +743,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object bucket_ = "";
   /**
    * <pre>
-   * The only bucket that it looks at. Empty: all.
+   * The bucket that the operation is limited to. It is empty if the operation covers all buckets.
    * </pre>
    *
    * <code>string bucket = 12 [json_name = "bucket"];</code>
@@ -748,7 +764,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The only bucket that it looks at. Empty: all.
+   * The bucket that the operation is limited to. It is empty if the operation covers all buckets.
    * </pre>
    *
    * <code>string bucket = 12 [json_name = "bucket"];</code>
@@ -1076,7 +1092,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Work that goes on while nobody waits.
+   * An operation that runs in the background.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.LongRunning}
@@ -1421,7 +1437,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object id_ = "";
     /**
      * <pre>
-     * Its name, unique on its node.
+     * The ID of the operation, which is unique on its node.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1441,7 +1457,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its name, unique on its node.
+     * The ID of the operation, which is unique on its node.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1462,7 +1478,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its name, unique on its node.
+     * The ID of the operation, which is unique on its node.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1479,7 +1495,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its name, unique on its node.
+     * The ID of the operation, which is unique on its node.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1493,7 +1509,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its name, unique on its node.
+     * The ID of the operation, which is unique on its node.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1513,7 +1529,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object kind_ = "";
     /**
      * <pre>
-     * What it is: "repair" or "delete".
+     * The kind of operation: `repair` or `delete`.
      * </pre>
      *
      * <code>string kind = 2 [json_name = "kind"];</code>
@@ -1533,7 +1549,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it is: "repair" or "delete".
+     * The kind of operation: `repair` or `delete`.
      * </pre>
      *
      * <code>string kind = 2 [json_name = "kind"];</code>
@@ -1554,7 +1570,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it is: "repair" or "delete".
+     * The kind of operation: `repair` or `delete`.
      * </pre>
      *
      * <code>string kind = 2 [json_name = "kind"];</code>
@@ -1571,7 +1587,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it is: "repair" or "delete".
+     * The kind of operation: `repair` or `delete`.
      * </pre>
      *
      * <code>string kind = 2 [json_name = "kind"];</code>
@@ -1585,7 +1601,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it is: "repair" or "delete".
+     * The kind of operation: `repair` or `delete`.
      * </pre>
      *
      * <code>string kind = 2 [json_name = "kind"];</code>
@@ -1605,7 +1621,7 @@ private static final long serialVersionUID = 0L;
     private int state_ = 0;
     /**
      * <pre>
-     * How far it is.
+     * The state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning.State state = 3 [json_name = "state"];</code>
@@ -1616,7 +1632,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far it is.
+     * The state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning.State state = 3 [json_name = "state"];</code>
@@ -1631,7 +1647,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far it is.
+     * The state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning.State state = 3 [json_name = "state"];</code>
@@ -1644,7 +1660,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far it is.
+     * The state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning.State state = 3 [json_name = "state"];</code>
@@ -1661,7 +1677,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far it is.
+     * The state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning.State state = 3 [json_name = "state"];</code>
@@ -1677,7 +1693,7 @@ private static final long serialVersionUID = 0L;
     private double progress_ ;
     /**
      * <pre>
-     * How much of it is done: 0 to 1.
+     * The fraction of the work that is done, from 0 to 1.
      * </pre>
      *
      * <code>double progress = 4 [json_name = "progress"];</code>
@@ -1689,7 +1705,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How much of it is done: 0 to 1.
+     * The fraction of the work that is done, from 0 to 1.
      * </pre>
      *
      * <code>double progress = 4 [json_name = "progress"];</code>
@@ -1705,7 +1721,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How much of it is done: 0 to 1.
+     * The fraction of the work that is done, from 0 to 1.
      * </pre>
      *
      * <code>double progress = 4 [json_name = "progress"];</code>
@@ -1723,7 +1739,7 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Timestamp, com.google.protobuf.Timestamp.Builder, com.google.protobuf.TimestampOrBuilder> startedAtBuilder_;
     /**
      * <pre>
-     * When it began.
+     * When the operation started.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -1734,7 +1750,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it began.
+     * When the operation started.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -1749,7 +1765,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it began.
+     * When the operation started.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -1767,7 +1783,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it began.
+     * When the operation started.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -1785,7 +1801,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it began.
+     * When the operation started.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -1810,7 +1826,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it began.
+     * When the operation started.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -1827,7 +1843,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it began.
+     * When the operation started.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -1839,7 +1855,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it began.
+     * When the operation started.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -1854,7 +1870,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it began.
+     * When the operation started.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -1878,7 +1894,7 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Timestamp, com.google.protobuf.Timestamp.Builder, com.google.protobuf.TimestampOrBuilder> finishedAtBuilder_;
     /**
      * <pre>
-     * When it ended. Unset: it has not.
+     * When the operation ended. It is unset while the operation is running.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -1889,7 +1905,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it ended. Unset: it has not.
+     * When the operation ended. It is unset while the operation is running.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -1904,7 +1920,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it ended. Unset: it has not.
+     * When the operation ended. It is unset while the operation is running.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -1922,7 +1938,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it ended. Unset: it has not.
+     * When the operation ended. It is unset while the operation is running.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -1940,7 +1956,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it ended. Unset: it has not.
+     * When the operation ended. It is unset while the operation is running.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -1965,7 +1981,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it ended. Unset: it has not.
+     * When the operation ended. It is unset while the operation is running.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -1982,7 +1998,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it ended. Unset: it has not.
+     * When the operation ended. It is unset while the operation is running.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -1994,7 +2010,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it ended. Unset: it has not.
+     * When the operation ended. It is unset while the operation is running.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -2009,7 +2025,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When it ended. Unset: it has not.
+     * When the operation ended. It is unset while the operation is running.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -2056,10 +2072,14 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-     * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-     * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-     * were up: start it again).
+     * The work done so far, by counter name. Each name includes its unit.
+     *
+     * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+     * that were unavailable or not ready, and `detail` lists them.
+     *
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+     * during the deletion or had too few available replicas. Start the deletion again to remove them.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2080,10 +2100,14 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-     * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-     * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-     * were up: start it again).
+     * The work done so far, by counter name. Each name includes its unit.
+     *
+     * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+     * that were unavailable or not ready, and `detail` lists them.
+     *
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+     * during the deletion or had too few available replicas. Start the deletion again to remove them.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2094,10 +2118,14 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-     * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-     * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-     * were up: start it again).
+     * The work done so far, by counter name. Each name includes its unit.
+     *
+     * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+     * that were unavailable or not ready, and `detail` lists them.
+     *
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+     * during the deletion or had too few available replicas. Start the deletion again to remove them.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2113,10 +2141,14 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-     * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-     * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-     * were up: start it again).
+     * The work done so far, by counter name. Each name includes its unit.
+     *
+     * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+     * that were unavailable or not ready, and `detail` lists them.
+     *
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+     * during the deletion or had too few available replicas. Start the deletion again to remove them.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2140,10 +2172,14 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-     * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-     * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-     * were up: start it again).
+     * The work done so far, by counter name. Each name includes its unit.
+     *
+     * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+     * that were unavailable or not ready, and `detail` lists them.
+     *
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+     * during the deletion or had too few available replicas. Start the deletion again to remove them.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2166,10 +2202,14 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-     * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-     * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-     * were up: start it again).
+     * The work done so far, by counter name. Each name includes its unit.
+     *
+     * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+     * that were unavailable or not ready, and `detail` lists them.
+     *
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+     * during the deletion or had too few available replicas. Start the deletion again to remove them.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2186,10 +2226,14 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-     * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-     * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-     * were up: start it again).
+     * The work done so far, by counter name. Each name includes its unit.
+     *
+     * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+     * that were unavailable or not ready, and `detail` lists them.
+     *
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+     * during the deletion or had too few available replicas. Start the deletion again to remove them.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2207,7 +2251,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ItemStatus, io.kindred.v1.ItemStatus.Builder, io.kindred.v1.ItemStatusOrBuilder> errorBuilder_;
     /**
      * <pre>
-     * Why it gave up. Unset: it did not.
+     * Why the operation failed. It is unset unless the operation failed.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -2218,7 +2262,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave up. Unset: it did not.
+     * Why the operation failed. It is unset unless the operation failed.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -2233,7 +2277,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave up. Unset: it did not.
+     * Why the operation failed. It is unset unless the operation failed.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -2251,7 +2295,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave up. Unset: it did not.
+     * Why the operation failed. It is unset unless the operation failed.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -2269,7 +2313,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave up. Unset: it did not.
+     * Why the operation failed. It is unset unless the operation failed.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -2294,7 +2338,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave up. Unset: it did not.
+     * Why the operation failed. It is unset unless the operation failed.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -2311,7 +2355,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave up. Unset: it did not.
+     * Why the operation failed. It is unset unless the operation failed.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -2323,7 +2367,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave up. Unset: it did not.
+     * Why the operation failed. It is unset unless the operation failed.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -2338,7 +2382,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave up. Unset: it did not.
+     * Why the operation failed. It is unset unless the operation failed.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -2360,7 +2404,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object nodeId_ = "";
     /**
      * <pre>
-     * The node that does it.
+     * The ID of the node that runs the operation.
      * </pre>
      *
      * <code>string node_id = 9 [json_name = "nodeId"];</code>
@@ -2380,7 +2424,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node that does it.
+     * The ID of the node that runs the operation.
      * </pre>
      *
      * <code>string node_id = 9 [json_name = "nodeId"];</code>
@@ -2401,7 +2445,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node that does it.
+     * The ID of the node that runs the operation.
      * </pre>
      *
      * <code>string node_id = 9 [json_name = "nodeId"];</code>
@@ -2418,7 +2462,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node that does it.
+     * The ID of the node that runs the operation.
      * </pre>
      *
      * <code>string node_id = 9 [json_name = "nodeId"];</code>
@@ -2432,7 +2476,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node that does it.
+     * The ID of the node that runs the operation.
      * </pre>
      *
      * <code>string node_id = 9 [json_name = "nodeId"];</code>
@@ -2452,7 +2496,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object detail_ = "";
     /**
      * <pre>
-     * What it is doing, in a sentence for people.
+     * A one-sentence, human-readable description of what the operation is doing.
      * </pre>
      *
      * <code>string detail = 10 [json_name = "detail"];</code>
@@ -2472,7 +2516,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it is doing, in a sentence for people.
+     * A one-sentence, human-readable description of what the operation is doing.
      * </pre>
      *
      * <code>string detail = 10 [json_name = "detail"];</code>
@@ -2493,7 +2537,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it is doing, in a sentence for people.
+     * A one-sentence, human-readable description of what the operation is doing.
      * </pre>
      *
      * <code>string detail = 10 [json_name = "detail"];</code>
@@ -2510,7 +2554,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it is doing, in a sentence for people.
+     * A one-sentence, human-readable description of what the operation is doing.
      * </pre>
      *
      * <code>string detail = 10 [json_name = "detail"];</code>
@@ -2524,7 +2568,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it is doing, in a sentence for people.
+     * A one-sentence, human-readable description of what the operation is doing.
      * </pre>
      *
      * <code>string detail = 10 [json_name = "detail"];</code>
@@ -2544,7 +2588,7 @@ private static final long serialVersionUID = 0L;
     private boolean dryRun_ ;
     /**
      * <pre>
-     * It only counts, and changes nothing.
+     * Whether the operation only counts keys and changes nothing.
      * </pre>
      *
      * <code>bool dry_run = 11 [json_name = "dryRun"];</code>
@@ -2556,7 +2600,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * It only counts, and changes nothing.
+     * Whether the operation only counts keys and changes nothing.
      * </pre>
      *
      * <code>bool dry_run = 11 [json_name = "dryRun"];</code>
@@ -2572,7 +2616,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * It only counts, and changes nothing.
+     * Whether the operation only counts keys and changes nothing.
      * </pre>
      *
      * <code>bool dry_run = 11 [json_name = "dryRun"];</code>
@@ -2588,7 +2632,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object bucket_ = "";
     /**
      * <pre>
-     * The only bucket that it looks at. Empty: all.
+     * The bucket that the operation is limited to. It is empty if the operation covers all buckets.
      * </pre>
      *
      * <code>string bucket = 12 [json_name = "bucket"];</code>
@@ -2608,7 +2652,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The only bucket that it looks at. Empty: all.
+     * The bucket that the operation is limited to. It is empty if the operation covers all buckets.
      * </pre>
      *
      * <code>string bucket = 12 [json_name = "bucket"];</code>
@@ -2629,7 +2673,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The only bucket that it looks at. Empty: all.
+     * The bucket that the operation is limited to. It is empty if the operation covers all buckets.
      * </pre>
      *
      * <code>string bucket = 12 [json_name = "bucket"];</code>
@@ -2646,7 +2690,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The only bucket that it looks at. Empty: all.
+     * The bucket that the operation is limited to. It is empty if the operation covers all buckets.
      * </pre>
      *
      * <code>string bucket = 12 [json_name = "bucket"];</code>
@@ -2660,7 +2704,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The only bucket that it looks at. Empty: all.
+     * The bucket that the operation is limited to. It is empty if the operation covers all buckets.
      * </pre>
      *
      * <code>string bucket = 12 [json_name = "bucket"];</code>

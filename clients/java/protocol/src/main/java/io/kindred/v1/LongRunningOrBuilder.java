@@ -12,7 +12,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * Its name, unique on its node.
+   * The ID of the operation, which is unique on its node.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -21,7 +21,7 @@ public interface LongRunningOrBuilder extends
   java.lang.String getId();
   /**
    * <pre>
-   * Its name, unique on its node.
+   * The ID of the operation, which is unique on its node.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -32,7 +32,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * What it is: "repair" or "delete".
+   * The kind of operation: `repair` or `delete`.
    * </pre>
    *
    * <code>string kind = 2 [json_name = "kind"];</code>
@@ -41,7 +41,7 @@ public interface LongRunningOrBuilder extends
   java.lang.String getKind();
   /**
    * <pre>
-   * What it is: "repair" or "delete".
+   * The kind of operation: `repair` or `delete`.
    * </pre>
    *
    * <code>string kind = 2 [json_name = "kind"];</code>
@@ -52,7 +52,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * How far it is.
+   * The state of the operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning.State state = 3 [json_name = "state"];</code>
@@ -61,7 +61,7 @@ public interface LongRunningOrBuilder extends
   int getStateValue();
   /**
    * <pre>
-   * How far it is.
+   * The state of the operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning.State state = 3 [json_name = "state"];</code>
@@ -71,7 +71,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * How much of it is done: 0 to 1.
+   * The fraction of the work that is done, from 0 to 1.
    * </pre>
    *
    * <code>double progress = 4 [json_name = "progress"];</code>
@@ -81,7 +81,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * When it began.
+   * When the operation started.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -90,7 +90,7 @@ public interface LongRunningOrBuilder extends
   boolean hasStartedAt();
   /**
    * <pre>
-   * When it began.
+   * When the operation started.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -99,7 +99,7 @@ public interface LongRunningOrBuilder extends
   com.google.protobuf.Timestamp getStartedAt();
   /**
    * <pre>
-   * When it began.
+   * When the operation started.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp started_at = 5 [json_name = "startedAt"];</code>
@@ -108,7 +108,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * When it ended. Unset: it has not.
+   * When the operation ended. It is unset while the operation is running.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -117,7 +117,7 @@ public interface LongRunningOrBuilder extends
   boolean hasFinishedAt();
   /**
    * <pre>
-   * When it ended. Unset: it has not.
+   * When the operation ended. It is unset while the operation is running.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -126,7 +126,7 @@ public interface LongRunningOrBuilder extends
   com.google.protobuf.Timestamp getFinishedAt();
   /**
    * <pre>
-   * When it ended. Unset: it has not.
+   * When the operation ended. It is unset while the operation is running.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp finished_at = 6 [json_name = "finishedAt"];</code>
@@ -135,10 +135,14 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-   * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-   * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-   * were up: start it again).
+   * The work done so far, by counter name. Each name includes its unit.
+   *
+   * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+   * that were unavailable or not ready, and `detail` lists them.
+   *
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+   * during the deletion or had too few available replicas. Start the deletion again to remove them.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -146,10 +150,14 @@ public interface LongRunningOrBuilder extends
   int getCountersCount();
   /**
    * <pre>
-   * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-   * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-   * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-   * were up: start it again).
+   * The work done so far, by counter name. Each name includes its unit.
+   *
+   * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+   * that were unavailable or not ready, and `detail` lists them.
+   *
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+   * during the deletion or had too few available replicas. Start the deletion again to remove them.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -164,10 +172,14 @@ public interface LongRunningOrBuilder extends
   getCounters();
   /**
    * <pre>
-   * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-   * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-   * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-   * were up: start it again).
+   * The work done so far, by counter name. Each name includes its unit.
+   *
+   * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+   * that were unavailable or not ready, and `detail` lists them.
+   *
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+   * during the deletion or had too few available replicas. Start the deletion again to remove them.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -176,10 +188,14 @@ public interface LongRunningOrBuilder extends
   getCountersMap();
   /**
    * <pre>
-   * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-   * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-   * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-   * were up: start it again).
+   * The work done so far, by counter name. Each name includes its unit.
+   *
+   * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+   * that were unavailable or not ready, and `detail` lists them.
+   *
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+   * during the deletion or had too few available replicas. Start the deletion again to remove them.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -189,10 +205,14 @@ public interface LongRunningOrBuilder extends
       long defaultValue);
   /**
    * <pre>
-   * What it has done so far, by name; names end in their unit. Of a repair: partitions_compared, keys_differing,
-   * keys_repaired, keys_left (two replicas alone cannot repair them), bytes_exchanged, and peers_skipped (they were away or
-   * not ready; detail names them). Of a deletion: keys_seen, keys_deleted, and keys_left (they have changed meanwhile, or too few replicas
-   * were up: start it again).
+   * The work done so far, by counter name. Each name includes its unit.
+   *
+   * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
+   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
+   * that were unavailable or not ready, and `detail` lists them.
+   *
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
+   * during the deletion or had too few available replicas. Start the deletion again to remove them.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -202,7 +222,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * Why it gave up. Unset: it did not.
+   * Why the operation failed. It is unset unless the operation failed.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -211,7 +231,7 @@ public interface LongRunningOrBuilder extends
   boolean hasError();
   /**
    * <pre>
-   * Why it gave up. Unset: it did not.
+   * Why the operation failed. It is unset unless the operation failed.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -220,7 +240,7 @@ public interface LongRunningOrBuilder extends
   io.kindred.v1.ItemStatus getError();
   /**
    * <pre>
-   * Why it gave up. Unset: it did not.
+   * Why the operation failed. It is unset unless the operation failed.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -229,7 +249,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * The node that does it.
+   * The ID of the node that runs the operation.
    * </pre>
    *
    * <code>string node_id = 9 [json_name = "nodeId"];</code>
@@ -238,7 +258,7 @@ public interface LongRunningOrBuilder extends
   java.lang.String getNodeId();
   /**
    * <pre>
-   * The node that does it.
+   * The ID of the node that runs the operation.
    * </pre>
    *
    * <code>string node_id = 9 [json_name = "nodeId"];</code>
@@ -249,7 +269,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * What it is doing, in a sentence for people.
+   * A one-sentence, human-readable description of what the operation is doing.
    * </pre>
    *
    * <code>string detail = 10 [json_name = "detail"];</code>
@@ -258,7 +278,7 @@ public interface LongRunningOrBuilder extends
   java.lang.String getDetail();
   /**
    * <pre>
-   * What it is doing, in a sentence for people.
+   * A one-sentence, human-readable description of what the operation is doing.
    * </pre>
    *
    * <code>string detail = 10 [json_name = "detail"];</code>
@@ -269,7 +289,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * It only counts, and changes nothing.
+   * Whether the operation only counts keys and changes nothing.
    * </pre>
    *
    * <code>bool dry_run = 11 [json_name = "dryRun"];</code>
@@ -279,7 +299,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * The only bucket that it looks at. Empty: all.
+   * The bucket that the operation is limited to. It is empty if the operation covers all buckets.
    * </pre>
    *
    * <code>string bucket = 12 [json_name = "bucket"];</code>
@@ -288,7 +308,7 @@ public interface LongRunningOrBuilder extends
   java.lang.String getBucket();
   /**
    * <pre>
-   * The only bucket that it looks at. Empty: all.
+   * The bucket that the operation is limited to. It is empty if the operation covers all buckets.
    * </pre>
    *
    * <code>string bucket = 12 [json_name = "bucket"];</code>

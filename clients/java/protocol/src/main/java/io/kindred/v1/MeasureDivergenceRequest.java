@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks how far the replicas differ.
+ * A request to measure how much the replicas differ.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.MeasureDivergenceRequest}
@@ -58,7 +58,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object bucket_ = "";
   /**
    * <pre>
-   * Only keys of this bucket. Empty: of all.
+   * The bucket to sample. Default: all buckets.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -79,7 +79,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Only keys of this bucket. Empty: of all.
+   * The bucket to sample. Default: all buckets.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -104,7 +104,7 @@ private static final long serialVersionUID = 0L;
   private int sampleKeys_ = 0;
   /**
    * <pre>
-   * How many keys to draw: up to 10,000. 0: 1,000.
+   * The number of keys to sample, up to 10,000. Default: 0, which means 1,000.
    * </pre>
    *
    * <code>uint32 sample_keys = 2 [json_name = "sampleKeys"];</code>
@@ -288,7 +288,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks how far the replicas differ.
+   * A request to measure how much the replicas differ.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.MeasureDivergenceRequest}
@@ -441,7 +441,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object bucket_ = "";
     /**
      * <pre>
-     * Only keys of this bucket. Empty: of all.
+     * The bucket to sample. Default: all buckets.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -461,7 +461,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only keys of this bucket. Empty: of all.
+     * The bucket to sample. Default: all buckets.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -482,7 +482,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only keys of this bucket. Empty: of all.
+     * The bucket to sample. Default: all buckets.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -499,7 +499,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only keys of this bucket. Empty: of all.
+     * The bucket to sample. Default: all buckets.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -513,7 +513,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only keys of this bucket. Empty: of all.
+     * The bucket to sample. Default: all buckets.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -533,7 +533,7 @@ private static final long serialVersionUID = 0L;
     private int sampleKeys_ ;
     /**
      * <pre>
-     * How many keys to draw: up to 10,000. 0: 1,000.
+     * The number of keys to sample, up to 10,000. Default: 0, which means 1,000.
      * </pre>
      *
      * <code>uint32 sample_keys = 2 [json_name = "sampleKeys"];</code>
@@ -545,7 +545,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many keys to draw: up to 10,000. 0: 1,000.
+     * The number of keys to sample, up to 10,000. Default: 0, which means 1,000.
      * </pre>
      *
      * <code>uint32 sample_keys = 2 [json_name = "sampleKeys"];</code>
@@ -561,7 +561,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many keys to draw: up to 10,000. 0: 1,000.
+     * The number of keys to sample, up to 10,000. Default: 0, which means 1,000.
      * </pre>
      *
      * <code>uint32 sample_keys = 2 [json_name = "sampleKeys"];</code>

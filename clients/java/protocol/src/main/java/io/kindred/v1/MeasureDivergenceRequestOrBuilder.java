@@ -12,7 +12,7 @@ public interface MeasureDivergenceRequestOrBuilder extends
 
   /**
    * <pre>
-   * Only keys of this bucket. Empty: of all.
+   * The bucket to sample. Default: all buckets.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -21,7 +21,7 @@ public interface MeasureDivergenceRequestOrBuilder extends
   java.lang.String getBucket();
   /**
    * <pre>
-   * Only keys of this bucket. Empty: of all.
+   * The bucket to sample. Default: all buckets.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -32,7 +32,7 @@ public interface MeasureDivergenceRequestOrBuilder extends
 
   /**
    * <pre>
-   * How many keys to draw: up to 10,000. 0: 1,000.
+   * The number of keys to sample, up to 10,000. Default: 0, which means 1,000.
    * </pre>
    *
    * <code>uint32 sample_keys = 2 [json_name = "sampleKeys"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * How far the replicas differ.
+ * How much the replicas differ.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.MeasureDivergenceResponse}
@@ -59,7 +59,7 @@ private static final long serialVersionUID = 0L;
   private int sampled_ = 0;
   /**
    * <pre>
-   * How many keys were compared on all their replicas; less than asked for where the node holds less.
+   * The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys.
    * </pre>
    *
    * <code>uint32 sampled = 1 [json_name = "sampled"];</code>
@@ -74,7 +74,7 @@ private static final long serialVersionUID = 0L;
   private int divergent_ = 0;
   /**
    * <pre>
-   * Of those, on how many the replicas held different things.
+   * The number of compared keys whose replicas differed.
    * </pre>
    *
    * <code>uint32 divergent = 2 [json_name = "divergent"];</code>
@@ -89,7 +89,7 @@ private static final long serialVersionUID = 0L;
   private int unknown_ = 0;
   /**
    * <pre>
-   * How many keys could not be compared, because a replica gave no answer.
+   * The number of keys that couldn't be compared because a replica didn't respond.
    * </pre>
    *
    * <code>uint32 unknown = 3 [json_name = "unknown"];</code>
@@ -104,7 +104,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Duration oldestDivergence_;
   /**
    * <pre>
-   * The age of the oldest write that a replica lacked. Unset: none.
+   * The age of the oldest write that a replica was missing. It is unset if no write was missing.
    * </pre>
    *
    * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -116,7 +116,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The age of the oldest write that a replica lacked. Unset: none.
+   * The age of the oldest write that a replica was missing. It is unset if no write was missing.
    * </pre>
    *
    * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -128,7 +128,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The age of the oldest write that a replica lacked. Unset: none.
+   * The age of the oldest write that a replica was missing. It is unset if no write was missing.
    * </pre>
    *
    * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -144,8 +144,8 @@ private static final long serialVersionUID = 0L;
       com.google.protobuf.LazyStringArrayList.emptyList();
   /**
    * <pre>
-   * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-   * was no time left to ask.
+   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+   * the call ran out of time before it could query those keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -157,8 +157,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-   * was no time left to ask.
+   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+   * the call ran out of time before it could query those keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -169,8 +169,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-   * was no time left to ask.
+   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+   * the call ran out of time before it could query those keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -182,8 +182,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-   * was no time left to ask.
+   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+   * the call ran out of time before it could query those keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -413,7 +413,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the replicas differ.
+   * How much the replicas differ.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.MeasureDivergenceResponse}
@@ -626,7 +626,7 @@ private static final long serialVersionUID = 0L;
     private int sampled_ ;
     /**
      * <pre>
-     * How many keys were compared on all their replicas; less than asked for where the node holds less.
+     * The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys.
      * </pre>
      *
      * <code>uint32 sampled = 1 [json_name = "sampled"];</code>
@@ -638,7 +638,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many keys were compared on all their replicas; less than asked for where the node holds less.
+     * The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys.
      * </pre>
      *
      * <code>uint32 sampled = 1 [json_name = "sampled"];</code>
@@ -654,7 +654,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many keys were compared on all their replicas; less than asked for where the node holds less.
+     * The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys.
      * </pre>
      *
      * <code>uint32 sampled = 1 [json_name = "sampled"];</code>
@@ -670,7 +670,7 @@ private static final long serialVersionUID = 0L;
     private int divergent_ ;
     /**
      * <pre>
-     * Of those, on how many the replicas held different things.
+     * The number of compared keys whose replicas differed.
      * </pre>
      *
      * <code>uint32 divergent = 2 [json_name = "divergent"];</code>
@@ -682,7 +682,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Of those, on how many the replicas held different things.
+     * The number of compared keys whose replicas differed.
      * </pre>
      *
      * <code>uint32 divergent = 2 [json_name = "divergent"];</code>
@@ -698,7 +698,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Of those, on how many the replicas held different things.
+     * The number of compared keys whose replicas differed.
      * </pre>
      *
      * <code>uint32 divergent = 2 [json_name = "divergent"];</code>
@@ -714,7 +714,7 @@ private static final long serialVersionUID = 0L;
     private int unknown_ ;
     /**
      * <pre>
-     * How many keys could not be compared, because a replica gave no answer.
+     * The number of keys that couldn't be compared because a replica didn't respond.
      * </pre>
      *
      * <code>uint32 unknown = 3 [json_name = "unknown"];</code>
@@ -726,7 +726,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many keys could not be compared, because a replica gave no answer.
+     * The number of keys that couldn't be compared because a replica didn't respond.
      * </pre>
      *
      * <code>uint32 unknown = 3 [json_name = "unknown"];</code>
@@ -742,7 +742,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many keys could not be compared, because a replica gave no answer.
+     * The number of keys that couldn't be compared because a replica didn't respond.
      * </pre>
      *
      * <code>uint32 unknown = 3 [json_name = "unknown"];</code>
@@ -760,7 +760,7 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> oldestDivergenceBuilder_;
     /**
      * <pre>
-     * The age of the oldest write that a replica lacked. Unset: none.
+     * The age of the oldest write that a replica was missing. It is unset if no write was missing.
      * </pre>
      *
      * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -771,7 +771,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The age of the oldest write that a replica lacked. Unset: none.
+     * The age of the oldest write that a replica was missing. It is unset if no write was missing.
      * </pre>
      *
      * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -786,7 +786,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The age of the oldest write that a replica lacked. Unset: none.
+     * The age of the oldest write that a replica was missing. It is unset if no write was missing.
      * </pre>
      *
      * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -804,7 +804,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The age of the oldest write that a replica lacked. Unset: none.
+     * The age of the oldest write that a replica was missing. It is unset if no write was missing.
      * </pre>
      *
      * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -822,7 +822,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The age of the oldest write that a replica lacked. Unset: none.
+     * The age of the oldest write that a replica was missing. It is unset if no write was missing.
      * </pre>
      *
      * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -847,7 +847,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The age of the oldest write that a replica lacked. Unset: none.
+     * The age of the oldest write that a replica was missing. It is unset if no write was missing.
      * </pre>
      *
      * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -864,7 +864,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The age of the oldest write that a replica lacked. Unset: none.
+     * The age of the oldest write that a replica was missing. It is unset if no write was missing.
      * </pre>
      *
      * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -876,7 +876,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The age of the oldest write that a replica lacked. Unset: none.
+     * The age of the oldest write that a replica was missing. It is unset if no write was missing.
      * </pre>
      *
      * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -891,7 +891,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The age of the oldest write that a replica lacked. Unset: none.
+     * The age of the oldest write that a replica was missing. It is unset if no write was missing.
      * </pre>
      *
      * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -920,8 +920,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-     * was no time left to ask.
+     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+     * the call ran out of time before it could query those keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -934,8 +934,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-     * was no time left to ask.
+     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+     * the call ran out of time before it could query those keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -946,8 +946,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-     * was no time left to ask.
+     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+     * the call ran out of time before it could query those keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -959,8 +959,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-     * was no time left to ask.
+     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+     * the call ran out of time before it could query those keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -973,8 +973,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-     * was no time left to ask.
+     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+     * the call ran out of time before it could query those keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -993,8 +993,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-     * was no time left to ask.
+     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+     * the call ran out of time before it could query those keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -1012,8 +1012,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-     * was no time left to ask.
+     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+     * the call ran out of time before it could query those keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -1031,8 +1031,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-     * was no time left to ask.
+     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+     * the call ran out of time before it could query those keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -1047,8 +1047,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-     * was no time left to ask.
+     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+     * the call ran out of time before it could query those keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>

@@ -12,7 +12,7 @@ public interface MeasureDivergenceResponseOrBuilder extends
 
   /**
    * <pre>
-   * How many keys were compared on all their replicas; less than asked for where the node holds less.
+   * The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys.
    * </pre>
    *
    * <code>uint32 sampled = 1 [json_name = "sampled"];</code>
@@ -22,7 +22,7 @@ public interface MeasureDivergenceResponseOrBuilder extends
 
   /**
    * <pre>
-   * Of those, on how many the replicas held different things.
+   * The number of compared keys whose replicas differed.
    * </pre>
    *
    * <code>uint32 divergent = 2 [json_name = "divergent"];</code>
@@ -32,7 +32,7 @@ public interface MeasureDivergenceResponseOrBuilder extends
 
   /**
    * <pre>
-   * How many keys could not be compared, because a replica gave no answer.
+   * The number of keys that couldn't be compared because a replica didn't respond.
    * </pre>
    *
    * <code>uint32 unknown = 3 [json_name = "unknown"];</code>
@@ -42,7 +42,7 @@ public interface MeasureDivergenceResponseOrBuilder extends
 
   /**
    * <pre>
-   * The age of the oldest write that a replica lacked. Unset: none.
+   * The age of the oldest write that a replica was missing. It is unset if no write was missing.
    * </pre>
    *
    * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -51,7 +51,7 @@ public interface MeasureDivergenceResponseOrBuilder extends
   boolean hasOldestDivergence();
   /**
    * <pre>
-   * The age of the oldest write that a replica lacked. Unset: none.
+   * The age of the oldest write that a replica was missing. It is unset if no write was missing.
    * </pre>
    *
    * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -60,7 +60,7 @@ public interface MeasureDivergenceResponseOrBuilder extends
   com.google.protobuf.Duration getOldestDivergence();
   /**
    * <pre>
-   * The age of the oldest write that a replica lacked. Unset: none.
+   * The age of the oldest write that a replica was missing. It is unset if no write was missing.
    * </pre>
    *
    * <code>.google.protobuf.Duration oldest_divergence = 4 [json_name = "oldestDivergence"];</code>
@@ -69,8 +69,8 @@ public interface MeasureDivergenceResponseOrBuilder extends
 
   /**
    * <pre>
-   * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-   * was no time left to ask.
+   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+   * the call ran out of time before it could query those keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -80,8 +80,8 @@ public interface MeasureDivergenceResponseOrBuilder extends
       getUnansweredByList();
   /**
    * <pre>
-   * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-   * was no time left to ask.
+   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+   * the call ran out of time before it could query those keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -90,8 +90,8 @@ public interface MeasureDivergenceResponseOrBuilder extends
   int getUnansweredByCount();
   /**
    * <pre>
-   * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-   * was no time left to ask.
+   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+   * the call ran out of time before it could query those keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -101,8 +101,8 @@ public interface MeasureDivergenceResponseOrBuilder extends
   java.lang.String getUnansweredBy(int index);
   /**
    * <pre>
-   * The ids of the nodes that gave no answer, for at least one of the unknown keys. Empty although some are unknown: there
-   * was no time left to ask.
+   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
+   * the call ran out of time before it could query those keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What is in a set.
+ * The contents of a set.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Members}
@@ -59,7 +59,7 @@ private static final long serialVersionUID = 0L;
       emptyList(com.google.protobuf.ByteString.class);
   /**
    * <pre>
-   * Each of them once, sorted by their bytes.
+   * The distinct members, in byte order.
    * </pre>
    *
    * <code>repeated bytes members = 1 [json_name = "members"];</code>
@@ -72,7 +72,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Each of them once, sorted by their bytes.
+   * The distinct members, in byte order.
    * </pre>
    *
    * <code>repeated bytes members = 1 [json_name = "members"];</code>
@@ -83,7 +83,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Each of them once, sorted by their bytes.
+   * The distinct members, in byte order.
    * </pre>
    *
    * <code>repeated bytes members = 1 [json_name = "members"];</code>
@@ -264,7 +264,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What is in a set.
+   * The contents of a set.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Members}
@@ -419,7 +419,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Each of them once, sorted by their bytes.
+     * The distinct members, in byte order.
      * </pre>
      *
      * <code>repeated bytes members = 1 [json_name = "members"];</code>
@@ -432,7 +432,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Each of them once, sorted by their bytes.
+     * The distinct members, in byte order.
      * </pre>
      *
      * <code>repeated bytes members = 1 [json_name = "members"];</code>
@@ -443,7 +443,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Each of them once, sorted by their bytes.
+     * The distinct members, in byte order.
      * </pre>
      *
      * <code>repeated bytes members = 1 [json_name = "members"];</code>
@@ -455,7 +455,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Each of them once, sorted by their bytes.
+     * The distinct members, in byte order.
      * </pre>
      *
      * <code>repeated bytes members = 1 [json_name = "members"];</code>
@@ -474,7 +474,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Each of them once, sorted by their bytes.
+     * The distinct members, in byte order.
      * </pre>
      *
      * <code>repeated bytes members = 1 [json_name = "members"];</code>
@@ -491,7 +491,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Each of them once, sorted by their bytes.
+     * The distinct members, in byte order.
      * </pre>
      *
      * <code>repeated bytes members = 1 [json_name = "members"];</code>
@@ -509,7 +509,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Each of them once, sorted by their bytes.
+     * The distinct members, in byte order.
      * </pre>
      *
      * <code>repeated bytes members = 1 [json_name = "members"];</code>

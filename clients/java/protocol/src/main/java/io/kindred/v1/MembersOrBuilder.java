@@ -12,7 +12,7 @@ public interface MembersOrBuilder extends
 
   /**
    * <pre>
-   * Each of them once, sorted by their bytes.
+   * The distinct members, in byte order.
    * </pre>
    *
    * <code>repeated bytes members = 1 [json_name = "members"];</code>
@@ -21,7 +21,7 @@ public interface MembersOrBuilder extends
   java.util.List<com.google.protobuf.ByteString> getMembersList();
   /**
    * <pre>
-   * Each of them once, sorted by their bytes.
+   * The distinct members, in byte order.
    * </pre>
    *
    * <code>repeated bytes members = 1 [json_name = "members"];</code>
@@ -30,7 +30,7 @@ public interface MembersOrBuilder extends
   int getMembersCount();
   /**
    * <pre>
-   * Each of them once, sorted by their bytes.
+   * The distinct members, in byte order.
    * </pre>
    *
    * <code>repeated bytes members = 1 [json_name = "members"];</code>

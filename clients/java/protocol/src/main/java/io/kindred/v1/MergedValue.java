@@ -7,8 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * A value that merges by itself, under the names that its types have in Change. Usually one is set. There are several where changes of
- * several types were made under one name.
+ * The value of a CRDT. Each type appears under the name that it has in `Change`. Usually one field is set, but several
+ * are set if changes of different types were made to the same path.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.MergedValue}
@@ -94,7 +94,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The fields below this one, by name.
+   * The nested fields of a map, by name.
    * </pre>
    *
    * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -115,7 +115,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The fields below this one, by name.
+   * The nested fields of a map, by name.
    * </pre>
    *
    * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -126,7 +126,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The fields below this one, by name.
+   * The nested fields of a map, by name.
    * </pre>
    *
    * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -144,7 +144,7 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * The fields below this one, by name.
+   * The nested fields of a map, by name.
    * </pre>
    *
    * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -165,7 +165,7 @@ io.kindred.v1.MergedValue defaultValue) {
   private long count_ = 0L;
   /**
    * <pre>
-   * A counter: what was added, less what was subtracted. -2^63 to 2^63 - 1, and stays at these limits.
+   * A counter: the sum of all increments and decrements. It saturates at -2^63 and 2^63 - 1.
    * </pre>
    *
    * <code>optional sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -177,7 +177,7 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * A counter: what was added, less what was subtracted. -2^63 to 2^63 - 1, and stays at these limits.
+   * A counter: the sum of all increments and decrements. It saturates at -2^63 and 2^63 - 1.
    * </pre>
    *
    * <code>optional sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -192,7 +192,7 @@ io.kindred.v1.MergedValue defaultValue) {
   private long countUp_ = 0L;
   /**
    * <pre>
-   * A counter that only counts up. At most 2^63 - 1.
+   * A grow-only counter, at most 2^63 - 1.
    * </pre>
    *
    * <code>optional uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -204,7 +204,7 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * A counter that only counts up. At most 2^63 - 1.
+   * A grow-only counter, at most 2^63 - 1.
    * </pre>
    *
    * <code>optional uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -219,7 +219,7 @@ io.kindred.v1.MergedValue defaultValue) {
   private long atLeast_ = 0L;
   /**
    * <pre>
-   * A maximum: the largest number that anybody gave.
+   * A maximum: the largest number that any client has written.
    * </pre>
    *
    * <code>optional sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -231,7 +231,7 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * A maximum: the largest number that anybody gave.
+   * A maximum: the largest number that any client has written.
    * </pre>
    *
    * <code>optional sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -246,7 +246,7 @@ io.kindred.v1.MergedValue defaultValue) {
   private long atMost_ = 0L;
   /**
    * <pre>
-   * A minimum: the smallest number that anybody gave.
+   * A minimum: the smallest number that any client has written.
    * </pre>
    *
    * <code>optional sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -258,7 +258,7 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * A minimum: the smallest number that anybody gave.
+   * A minimum: the smallest number that any client has written.
    * </pre>
    *
    * <code>optional sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -300,7 +300,7 @@ io.kindred.v1.MergedValue defaultValue) {
   private io.kindred.v1.Value assign_;
   /**
    * <pre>
-   * A register: the value that was assigned last.
+   * A register: the most recently assigned value.
    * </pre>
    *
    * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -312,7 +312,7 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * A register: the value that was assigned last.
+   * A register: the most recently assigned value.
    * </pre>
    *
    * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -324,7 +324,7 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * A register: the value that was assigned last.
+   * A register: the most recently assigned value.
    * </pre>
    *
    * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -338,7 +338,7 @@ io.kindred.v1.MergedValue defaultValue) {
   private io.kindred.v1.Members set_;
   /**
    * <pre>
-   * A set, whose members can be added and removed again.
+   * A set whose members can be added and removed any number of times.
    * </pre>
    *
    * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -350,7 +350,7 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * A set, whose members can be added and removed again.
+   * A set whose members can be added and removed any number of times.
    * </pre>
    *
    * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -362,7 +362,7 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * A set, whose members can be added and removed again.
+   * A set whose members can be added and removed any number of times.
    * </pre>
    *
    * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -376,7 +376,7 @@ io.kindred.v1.MergedValue defaultValue) {
   private io.kindred.v1.Members onceSet_;
   /**
    * <pre>
-   * A set to which a removed member never returns.
+   * A set in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -388,7 +388,7 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * A set to which a removed member never returns.
+   * A set in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -400,7 +400,7 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * A set to which a removed member never returns.
+   * A set in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -717,8 +717,8 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * A value that merges by itself, under the names that its types have in Change. Usually one is set. There are several where changes of
-   * several types were made under one name.
+   * The value of a CRDT. Each type appears under the name that it has in `Change`. Usually one field is set, but several
+   * are set if changes of different types were made to the same path.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.MergedValue}
@@ -1055,7 +1055,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * The fields below this one, by name.
+     * The nested fields of a map, by name.
      * </pre>
      *
      * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -1076,7 +1076,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * The fields below this one, by name.
+     * The nested fields of a map, by name.
      * </pre>
      *
      * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -1087,7 +1087,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * The fields below this one, by name.
+     * The nested fields of a map, by name.
      * </pre>
      *
      * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -1104,7 +1104,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * The fields below this one, by name.
+     * The nested fields of a map, by name.
      * </pre>
      *
      * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -1126,7 +1126,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * The fields below this one, by name.
+     * The nested fields of a map, by name.
      * </pre>
      *
      * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -1149,7 +1149,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * The fields below this one, by name.
+     * The nested fields of a map, by name.
      * </pre>
      *
      * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -1166,7 +1166,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * The fields below this one, by name.
+     * The nested fields of a map, by name.
      * </pre>
      *
      * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -1184,7 +1184,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * The fields below this one, by name.
+     * The nested fields of a map, by name.
      * </pre>
      *
      * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -1207,7 +1207,7 @@ io.kindred.v1.MergedValue defaultValue) {
     private long count_ ;
     /**
      * <pre>
-     * A counter: what was added, less what was subtracted. -2^63 to 2^63 - 1, and stays at these limits.
+     * A counter: the sum of all increments and decrements. It saturates at -2^63 and 2^63 - 1.
      * </pre>
      *
      * <code>optional sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -1219,7 +1219,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A counter: what was added, less what was subtracted. -2^63 to 2^63 - 1, and stays at these limits.
+     * A counter: the sum of all increments and decrements. It saturates at -2^63 and 2^63 - 1.
      * </pre>
      *
      * <code>optional sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -1231,7 +1231,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A counter: what was added, less what was subtracted. -2^63 to 2^63 - 1, and stays at these limits.
+     * A counter: the sum of all increments and decrements. It saturates at -2^63 and 2^63 - 1.
      * </pre>
      *
      * <code>optional sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -1247,7 +1247,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A counter: what was added, less what was subtracted. -2^63 to 2^63 - 1, and stays at these limits.
+     * A counter: the sum of all increments and decrements. It saturates at -2^63 and 2^63 - 1.
      * </pre>
      *
      * <code>optional sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -1263,7 +1263,7 @@ io.kindred.v1.MergedValue defaultValue) {
     private long countUp_ ;
     /**
      * <pre>
-     * A counter that only counts up. At most 2^63 - 1.
+     * A grow-only counter, at most 2^63 - 1.
      * </pre>
      *
      * <code>optional uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -1275,7 +1275,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A counter that only counts up. At most 2^63 - 1.
+     * A grow-only counter, at most 2^63 - 1.
      * </pre>
      *
      * <code>optional uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -1287,7 +1287,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A counter that only counts up. At most 2^63 - 1.
+     * A grow-only counter, at most 2^63 - 1.
      * </pre>
      *
      * <code>optional uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -1303,7 +1303,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A counter that only counts up. At most 2^63 - 1.
+     * A grow-only counter, at most 2^63 - 1.
      * </pre>
      *
      * <code>optional uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -1319,7 +1319,7 @@ io.kindred.v1.MergedValue defaultValue) {
     private long atLeast_ ;
     /**
      * <pre>
-     * A maximum: the largest number that anybody gave.
+     * A maximum: the largest number that any client has written.
      * </pre>
      *
      * <code>optional sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -1331,7 +1331,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A maximum: the largest number that anybody gave.
+     * A maximum: the largest number that any client has written.
      * </pre>
      *
      * <code>optional sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -1343,7 +1343,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A maximum: the largest number that anybody gave.
+     * A maximum: the largest number that any client has written.
      * </pre>
      *
      * <code>optional sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -1359,7 +1359,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A maximum: the largest number that anybody gave.
+     * A maximum: the largest number that any client has written.
      * </pre>
      *
      * <code>optional sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -1375,7 +1375,7 @@ io.kindred.v1.MergedValue defaultValue) {
     private long atMost_ ;
     /**
      * <pre>
-     * A minimum: the smallest number that anybody gave.
+     * A minimum: the smallest number that any client has written.
      * </pre>
      *
      * <code>optional sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -1387,7 +1387,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A minimum: the smallest number that anybody gave.
+     * A minimum: the smallest number that any client has written.
      * </pre>
      *
      * <code>optional sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -1399,7 +1399,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A minimum: the smallest number that anybody gave.
+     * A minimum: the smallest number that any client has written.
      * </pre>
      *
      * <code>optional sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -1415,7 +1415,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A minimum: the smallest number that anybody gave.
+     * A minimum: the smallest number that any client has written.
      * </pre>
      *
      * <code>optional sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -1489,7 +1489,7 @@ io.kindred.v1.MergedValue defaultValue) {
         io.kindred.v1.Value, io.kindred.v1.Value.Builder, io.kindred.v1.ValueOrBuilder> assignBuilder_;
     /**
      * <pre>
-     * A register: the value that was assigned last.
+     * A register: the most recently assigned value.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1500,7 +1500,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A register: the value that was assigned last.
+     * A register: the most recently assigned value.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1515,7 +1515,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A register: the value that was assigned last.
+     * A register: the most recently assigned value.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1533,7 +1533,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A register: the value that was assigned last.
+     * A register: the most recently assigned value.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1551,7 +1551,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A register: the value that was assigned last.
+     * A register: the most recently assigned value.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1576,7 +1576,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A register: the value that was assigned last.
+     * A register: the most recently assigned value.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1593,7 +1593,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A register: the value that was assigned last.
+     * A register: the most recently assigned value.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1605,7 +1605,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A register: the value that was assigned last.
+     * A register: the most recently assigned value.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1620,7 +1620,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A register: the value that was assigned last.
+     * A register: the most recently assigned value.
      * </pre>
      *
      * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -1644,7 +1644,7 @@ io.kindred.v1.MergedValue defaultValue) {
         io.kindred.v1.Members, io.kindred.v1.Members.Builder, io.kindred.v1.MembersOrBuilder> setBuilder_;
     /**
      * <pre>
-     * A set, whose members can be added and removed again.
+     * A set whose members can be added and removed any number of times.
      * </pre>
      *
      * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -1655,7 +1655,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set, whose members can be added and removed again.
+     * A set whose members can be added and removed any number of times.
      * </pre>
      *
      * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -1670,7 +1670,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set, whose members can be added and removed again.
+     * A set whose members can be added and removed any number of times.
      * </pre>
      *
      * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -1688,7 +1688,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set, whose members can be added and removed again.
+     * A set whose members can be added and removed any number of times.
      * </pre>
      *
      * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -1706,7 +1706,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set, whose members can be added and removed again.
+     * A set whose members can be added and removed any number of times.
      * </pre>
      *
      * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -1731,7 +1731,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set, whose members can be added and removed again.
+     * A set whose members can be added and removed any number of times.
      * </pre>
      *
      * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -1748,7 +1748,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set, whose members can be added and removed again.
+     * A set whose members can be added and removed any number of times.
      * </pre>
      *
      * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -1760,7 +1760,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set, whose members can be added and removed again.
+     * A set whose members can be added and removed any number of times.
      * </pre>
      *
      * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -1775,7 +1775,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set, whose members can be added and removed again.
+     * A set whose members can be added and removed any number of times.
      * </pre>
      *
      * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -1799,7 +1799,7 @@ io.kindred.v1.MergedValue defaultValue) {
         io.kindred.v1.Members, io.kindred.v1.Members.Builder, io.kindred.v1.MembersOrBuilder> onceSetBuilder_;
     /**
      * <pre>
-     * A set to which a removed member never returns.
+     * A set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -1810,7 +1810,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set to which a removed member never returns.
+     * A set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -1825,7 +1825,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set to which a removed member never returns.
+     * A set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -1843,7 +1843,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set to which a removed member never returns.
+     * A set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -1861,7 +1861,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set to which a removed member never returns.
+     * A set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -1886,7 +1886,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set to which a removed member never returns.
+     * A set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -1903,7 +1903,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set to which a removed member never returns.
+     * A set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -1915,7 +1915,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set to which a removed member never returns.
+     * A set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -1930,7 +1930,7 @@ io.kindred.v1.MergedValue defaultValue) {
     }
     /**
      * <pre>
-     * A set to which a removed member never returns.
+     * A set in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>

@@ -12,7 +12,7 @@ public interface MergedValueOrBuilder extends
 
   /**
    * <pre>
-   * The fields below this one, by name.
+   * The nested fields of a map, by name.
    * </pre>
    *
    * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -20,7 +20,7 @@ public interface MergedValueOrBuilder extends
   int getFieldsCount();
   /**
    * <pre>
-   * The fields below this one, by name.
+   * The nested fields of a map, by name.
    * </pre>
    *
    * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -35,7 +35,7 @@ public interface MergedValueOrBuilder extends
   getFields();
   /**
    * <pre>
-   * The fields below this one, by name.
+   * The nested fields of a map, by name.
    * </pre>
    *
    * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -44,7 +44,7 @@ public interface MergedValueOrBuilder extends
   getFieldsMap();
   /**
    * <pre>
-   * The fields below this one, by name.
+   * The nested fields of a map, by name.
    * </pre>
    *
    * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -56,7 +56,7 @@ io.kindred.v1.MergedValue getFieldsOrDefault(
 io.kindred.v1.MergedValue defaultValue);
   /**
    * <pre>
-   * The fields below this one, by name.
+   * The nested fields of a map, by name.
    * </pre>
    *
    * <code>map&lt;string, .kindred.v1.MergedValue&gt; fields = 1 [json_name = "fields"];</code>
@@ -66,7 +66,7 @@ io.kindred.v1.MergedValue defaultValue);
 
   /**
    * <pre>
-   * A counter: what was added, less what was subtracted. -2^63 to 2^63 - 1, and stays at these limits.
+   * A counter: the sum of all increments and decrements. It saturates at -2^63 and 2^63 - 1.
    * </pre>
    *
    * <code>optional sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -75,7 +75,7 @@ io.kindred.v1.MergedValue defaultValue);
   boolean hasCount();
   /**
    * <pre>
-   * A counter: what was added, less what was subtracted. -2^63 to 2^63 - 1, and stays at these limits.
+   * A counter: the sum of all increments and decrements. It saturates at -2^63 and 2^63 - 1.
    * </pre>
    *
    * <code>optional sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -85,7 +85,7 @@ io.kindred.v1.MergedValue defaultValue);
 
   /**
    * <pre>
-   * A counter that only counts up. At most 2^63 - 1.
+   * A grow-only counter, at most 2^63 - 1.
    * </pre>
    *
    * <code>optional uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -94,7 +94,7 @@ io.kindred.v1.MergedValue defaultValue);
   boolean hasCountUp();
   /**
    * <pre>
-   * A counter that only counts up. At most 2^63 - 1.
+   * A grow-only counter, at most 2^63 - 1.
    * </pre>
    *
    * <code>optional uint64 count_up = 3 [json_name = "countUp", jstype = JS_STRING];</code>
@@ -104,7 +104,7 @@ io.kindred.v1.MergedValue defaultValue);
 
   /**
    * <pre>
-   * A maximum: the largest number that anybody gave.
+   * A maximum: the largest number that any client has written.
    * </pre>
    *
    * <code>optional sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -113,7 +113,7 @@ io.kindred.v1.MergedValue defaultValue);
   boolean hasAtLeast();
   /**
    * <pre>
-   * A maximum: the largest number that anybody gave.
+   * A maximum: the largest number that any client has written.
    * </pre>
    *
    * <code>optional sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -123,7 +123,7 @@ io.kindred.v1.MergedValue defaultValue);
 
   /**
    * <pre>
-   * A minimum: the smallest number that anybody gave.
+   * A minimum: the smallest number that any client has written.
    * </pre>
    *
    * <code>optional sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -132,7 +132,7 @@ io.kindred.v1.MergedValue defaultValue);
   boolean hasAtMost();
   /**
    * <pre>
-   * A minimum: the smallest number that anybody gave.
+   * A minimum: the smallest number that any client has written.
    * </pre>
    *
    * <code>optional sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -161,7 +161,7 @@ io.kindred.v1.MergedValue defaultValue);
 
   /**
    * <pre>
-   * A register: the value that was assigned last.
+   * A register: the most recently assigned value.
    * </pre>
    *
    * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -170,7 +170,7 @@ io.kindred.v1.MergedValue defaultValue);
   boolean hasAssign();
   /**
    * <pre>
-   * A register: the value that was assigned last.
+   * A register: the most recently assigned value.
    * </pre>
    *
    * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -179,7 +179,7 @@ io.kindred.v1.MergedValue defaultValue);
   io.kindred.v1.Value getAssign();
   /**
    * <pre>
-   * A register: the value that was assigned last.
+   * A register: the most recently assigned value.
    * </pre>
    *
    * <code>.kindred.v1.Value assign = 7 [json_name = "assign"];</code>
@@ -188,7 +188,7 @@ io.kindred.v1.MergedValue defaultValue);
 
   /**
    * <pre>
-   * A set, whose members can be added and removed again.
+   * A set whose members can be added and removed any number of times.
    * </pre>
    *
    * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -197,7 +197,7 @@ io.kindred.v1.MergedValue defaultValue);
   boolean hasSet();
   /**
    * <pre>
-   * A set, whose members can be added and removed again.
+   * A set whose members can be added and removed any number of times.
    * </pre>
    *
    * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -206,7 +206,7 @@ io.kindred.v1.MergedValue defaultValue);
   io.kindred.v1.Members getSet();
   /**
    * <pre>
-   * A set, whose members can be added and removed again.
+   * A set whose members can be added and removed any number of times.
    * </pre>
    *
    * <code>.kindred.v1.Members set = 9 [json_name = "set"];</code>
@@ -215,7 +215,7 @@ io.kindred.v1.MergedValue defaultValue);
 
   /**
    * <pre>
-   * A set to which a removed member never returns.
+   * A set in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -224,7 +224,7 @@ io.kindred.v1.MergedValue defaultValue);
   boolean hasOnceSet();
   /**
    * <pre>
-   * A set to which a removed member never returns.
+   * A set in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>
@@ -233,7 +233,7 @@ io.kindred.v1.MergedValue defaultValue);
   io.kindred.v1.Members getOnceSet();
   /**
    * <pre>
-   * A set to which a removed member never returns.
+   * A set in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.Members once_set = 11 [json_name = "onceSet"];</code>

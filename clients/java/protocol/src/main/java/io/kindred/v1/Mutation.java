@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * One write of a batch.
+ * One write in a batch.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Mutation}
@@ -99,7 +99,7 @@ private static final long serialVersionUID = 0L;
   public static final int PUT_FIELD_NUMBER = 1;
   /**
    * <pre>
-   * Store a value.
+   * Stores a value.
    * </pre>
    *
    * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -111,7 +111,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Store a value.
+   * Stores a value.
    * </pre>
    *
    * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -126,7 +126,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Store a value.
+   * Stores a value.
    * </pre>
    *
    * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -142,7 +142,7 @@ private static final long serialVersionUID = 0L;
   public static final int DELETE_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * Delete a key.
+   * Deletes a key.
    * </pre>
    *
    * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -154,7 +154,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Delete a key.
+   * Deletes a key.
    * </pre>
    *
    * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -169,7 +169,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Delete a key.
+   * Deletes a key.
    * </pre>
    *
    * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -185,7 +185,7 @@ private static final long serialVersionUID = 0L;
   public static final int UPDATE_FIELD_NUMBER = 3;
   /**
    * <pre>
-   * Change a value that merges by itself.
+   * Updates a CRDT.
    * </pre>
    *
    * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -197,7 +197,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Change a value that merges by itself.
+   * Updates a CRDT.
    * </pre>
    *
    * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -212,7 +212,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Change a value that merges by itself.
+   * Updates a CRDT.
    * </pre>
    *
    * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -431,7 +431,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One write of a batch.
+   * One write in a batch.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Mutation}
@@ -641,7 +641,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.PutRequest, io.kindred.v1.PutRequest.Builder, io.kindred.v1.PutRequestOrBuilder> putBuilder_;
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -653,7 +653,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -675,7 +675,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -693,7 +693,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -711,7 +711,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -738,7 +738,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -761,7 +761,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -771,7 +771,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -789,7 +789,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -817,7 +817,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.DeleteRequest, io.kindred.v1.DeleteRequest.Builder, io.kindred.v1.DeleteRequestOrBuilder> deleteBuilder_;
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -829,7 +829,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -851,7 +851,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -869,7 +869,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -887,7 +887,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -914,7 +914,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -937,7 +937,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -947,7 +947,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -965,7 +965,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -993,7 +993,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.UpdateRequest, io.kindred.v1.UpdateRequest.Builder, io.kindred.v1.UpdateRequestOrBuilder> updateBuilder_;
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -1005,7 +1005,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -1027,7 +1027,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -1045,7 +1045,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -1063,7 +1063,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -1090,7 +1090,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -1113,7 +1113,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -1123,7 +1123,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -1141,7 +1141,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>

@@ -12,7 +12,7 @@ public interface MutationOrBuilder extends
 
   /**
    * <pre>
-   * Store a value.
+   * Stores a value.
    * </pre>
    *
    * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -21,7 +21,7 @@ public interface MutationOrBuilder extends
   boolean hasPut();
   /**
    * <pre>
-   * Store a value.
+   * Stores a value.
    * </pre>
    *
    * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -30,7 +30,7 @@ public interface MutationOrBuilder extends
   io.kindred.v1.PutRequest getPut();
   /**
    * <pre>
-   * Store a value.
+   * Stores a value.
    * </pre>
    *
    * <code>.kindred.v1.PutRequest put = 1 [json_name = "put"];</code>
@@ -39,7 +39,7 @@ public interface MutationOrBuilder extends
 
   /**
    * <pre>
-   * Delete a key.
+   * Deletes a key.
    * </pre>
    *
    * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -48,7 +48,7 @@ public interface MutationOrBuilder extends
   boolean hasDelete();
   /**
    * <pre>
-   * Delete a key.
+   * Deletes a key.
    * </pre>
    *
    * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -57,7 +57,7 @@ public interface MutationOrBuilder extends
   io.kindred.v1.DeleteRequest getDelete();
   /**
    * <pre>
-   * Delete a key.
+   * Deletes a key.
    * </pre>
    *
    * <code>.kindred.v1.DeleteRequest delete = 2 [json_name = "delete"];</code>
@@ -66,7 +66,7 @@ public interface MutationOrBuilder extends
 
   /**
    * <pre>
-   * Change a value that merges by itself.
+   * Updates a CRDT.
    * </pre>
    *
    * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -75,7 +75,7 @@ public interface MutationOrBuilder extends
   boolean hasUpdate();
   /**
    * <pre>
-   * Change a value that merges by itself.
+   * Updates a CRDT.
    * </pre>
    *
    * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>
@@ -84,7 +84,7 @@ public interface MutationOrBuilder extends
   io.kindred.v1.UpdateRequest getUpdate();
   /**
    * <pre>
-   * Change a value that merges by itself.
+   * Updates a CRDT.
    * </pre>
    *
    * <code>.kindred.v1.UpdateRequest update = 3 [json_name = "update"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * One node of the cluster.
+ * One node in the cluster.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Node}
@@ -68,7 +68,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object id_ = "";
   /**
    * <pre>
-   * Its name in the configuration, unique in the cluster.
+   * The ID of the node from its configuration, which is unique in the cluster.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -89,7 +89,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Its name in the configuration, unique in the cluster.
+   * The ID of the node from its configuration, which is unique in the cluster.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -115,7 +115,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object address_ = "";
   /**
    * <pre>
-   * Where clients reach it (gRPC): "host:port".
+   * The gRPC address for clients, as `host:port`.
    * </pre>
    *
    * <code>string address = 2 [json_name = "address"];</code>
@@ -136,7 +136,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Where clients reach it (gRPC): "host:port".
+   * The gRPC address for clients, as `host:port`.
    * </pre>
    *
    * <code>string address = 2 [json_name = "address"];</code>
@@ -162,7 +162,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object datacenter_ = "";
   /**
    * <pre>
-   * The data centre it stands in. Empty if the configuration names none.
+   * The data center of the node. It is empty if none is configured.
    * </pre>
    *
    * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -183,7 +183,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The data centre it stands in. Empty if the configuration names none.
+   * The data center of the node. It is empty if none is configured.
    * </pre>
    *
    * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -209,8 +209,8 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object zone_ = "";
   /**
    * <pre>
-   * What it shares its fate with (a host, a rack, an availability zone): the replicas of a key are put
-   * in distinct zones while there are enough of them.
+   * The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
+   * different zones if there are enough zones.
    * </pre>
    *
    * <code>string zone = 4 [json_name = "zone"];</code>
@@ -231,8 +231,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What it shares its fate with (a host, a rack, an availability zone): the replicas of a key are put
-   * in distinct zones while there are enough of them.
+   * The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
+   * different zones if there are enough zones.
    * </pre>
    *
    * <code>string zone = 4 [json_name = "zone"];</code>
@@ -257,7 +257,7 @@ private static final long serialVersionUID = 0L;
   private int state_ = 0;
   /**
    * <pre>
-   * Whether it answers the answering node.
+   * The state of the node as the responding node sees it.
    * </pre>
    *
    * <code>.kindred.v1.NodeState state = 5 [json_name = "state"];</code>
@@ -268,7 +268,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Whether it answers the answering node.
+   * The state of the node as the responding node sees it.
    * </pre>
    *
    * <code>.kindred.v1.NodeState state = 5 [json_name = "state"];</code>
@@ -283,9 +283,9 @@ private static final long serialVersionUID = 0L;
   private double phi_ = 0D;
   /**
    * <pre>
-   * How suspicious its silence is: -log10 of the chance that it is still to be heard, by the times between its signs of
-   * life (phi accrual). From 5 on it is SUSPECT, from 8 on it may be FAILED. 0 for the answering node, and for nodes
-   * that it does not listen to itself. At most 1,000.
+   * The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
+   * arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
+   * is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
    * </pre>
    *
    * <code>double phi = 6 [json_name = "phi"];</code>
@@ -302,8 +302,8 @@ private static final long serialVersionUID = 0L;
       com.google.protobuf.LazyStringArrayList.emptyList();
   /**
    * <pre>
-   * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-   * do not fit a JavaScript number). Filled only on request.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -315,8 +315,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-   * do not fit a JavaScript number). Filled only on request.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -327,8 +327,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-   * do not fit a JavaScript number). Filled only on request.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -340,8 +340,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-   * do not fit a JavaScript number). Filled only on request.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -357,7 +357,7 @@ private static final long serialVersionUID = 0L;
   private double ownedFraction_ = 0D;
   /**
    * <pre>
-   * The share of all keys of which it holds a replica: 0 to 1. All nodes together: N.
+   * The fraction of all keys for which the node is a replica, from 0 to 1. The fractions of all nodes add up to N.
    * </pre>
    *
    * <code>double owned_fraction = 8 [json_name = "ownedFraction"];</code>
@@ -372,7 +372,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Duration clockSkew_;
   /**
    * <pre>
-   * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+   * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+   * if the skew is not known yet.
    * </pre>
    *
    * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -384,7 +385,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+   * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+   * if the skew is not known yet.
    * </pre>
    *
    * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -396,7 +398,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+   * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+   * if the skew is not known yet.
    * </pre>
    *
    * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -411,7 +414,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object version_ = "";
   /**
    * <pre>
-   * The release it runs, for example "0.1.0". Empty: not known yet.
+   * The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
    * </pre>
    *
    * <code>string version = 10 [json_name = "version"];</code>
@@ -432,7 +435,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The release it runs, for example "0.1.0". Empty: not known yet.
+   * The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
    * </pre>
    *
    * <code>string version = 10 [json_name = "version"];</code>
@@ -457,8 +460,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Timestamp upSince_;
   /**
    * <pre>
-   * Since when it has been up; for another node than the answering one, since when that one has heard
-   * from it without a break. Unset: it is not up.
+   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+   * between the two. It is unset if the node is not up.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -470,8 +473,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Since when it has been up; for another node than the answering one, since when that one has heard
-   * from it without a break. Unset: it is not up.
+   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+   * between the two. It is unset if the node is not up.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -483,8 +486,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Since when it has been up; for another node than the answering one, since when that one has heard
-   * from it without a break. Unset: it is not up.
+   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+   * between the two. It is unset if the node is not up.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -498,7 +501,7 @@ private static final long serialVersionUID = 0L;
   private double weight_ = 0D;
   /**
    * <pre>
-   * How many keys it takes in relation to other nodes: 0.1 to 10. Default: 1.
+   * The node's share of the data relative to other nodes, from 0.1 to 10. Default: 1.
    * </pre>
    *
    * <code>double weight = 12 [json_name = "weight"];</code>
@@ -514,7 +517,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object peerAddress_ = "";
   /**
    * <pre>
-   * Where other nodes reach it (gRPC): "host:port". Clients have no business there.
+   * The gRPC address for other nodes, as `host:port`. Clients must not use it.
    * </pre>
    *
    * <code>string peer_address = 13 [json_name = "peerAddress"];</code>
@@ -535,7 +538,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Where other nodes reach it (gRPC): "host:port". Clients have no business there.
+   * The gRPC address for other nodes, as `host:port`. Clients must not use it.
    * </pre>
    *
    * <code>string peer_address = 13 [json_name = "peerAddress"];</code>
@@ -560,7 +563,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Duration lastHeartbeatAgo_;
   /**
    * <pre>
-   * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+   * for the responding node itself.
    * </pre>
    *
    * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -572,7 +576,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+   * for the responding node itself.
    * </pre>
    *
    * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -584,7 +589,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+   * for the responding node itself.
    * </pre>
    *
    * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -599,7 +605,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object stateReason_ = "";
   /**
    * <pre>
-   * Why it is in its state, in a sentence for people. Empty for the answering node.
+   * A one-sentence, human-readable explanation of `state`. It is empty for the responding node.
    * </pre>
    *
    * <code>string state_reason = 15 [json_name = "stateReason"];</code>
@@ -620,7 +626,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why it is in its state, in a sentence for people. Empty for the answering node.
+   * A one-sentence, human-readable explanation of `state`. It is empty for the responding node.
    * </pre>
    *
    * <code>string state_reason = 15 [json_name = "stateReason"];</code>
@@ -645,7 +651,7 @@ private static final long serialVersionUID = 0L;
   private long incarnation_ = 0L;
   /**
    * <pre>
-   * Grows whenever the node refutes that it is suspected; what is said of an older one does not count.
+   * A counter that the node increases to refute a suspicion. Reports about an older incarnation are ignored.
    * </pre>
    *
    * <code>uint64 incarnation = 16 [json_name = "incarnation"];</code>
@@ -1004,7 +1010,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One node of the cluster.
+   * One node in the cluster.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Node}
@@ -1383,7 +1389,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object id_ = "";
     /**
      * <pre>
-     * Its name in the configuration, unique in the cluster.
+     * The ID of the node from its configuration, which is unique in the cluster.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1403,7 +1409,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its name in the configuration, unique in the cluster.
+     * The ID of the node from its configuration, which is unique in the cluster.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1424,7 +1430,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its name in the configuration, unique in the cluster.
+     * The ID of the node from its configuration, which is unique in the cluster.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1441,7 +1447,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its name in the configuration, unique in the cluster.
+     * The ID of the node from its configuration, which is unique in the cluster.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1455,7 +1461,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its name in the configuration, unique in the cluster.
+     * The ID of the node from its configuration, which is unique in the cluster.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1475,7 +1481,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object address_ = "";
     /**
      * <pre>
-     * Where clients reach it (gRPC): "host:port".
+     * The gRPC address for clients, as `host:port`.
      * </pre>
      *
      * <code>string address = 2 [json_name = "address"];</code>
@@ -1495,7 +1501,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where clients reach it (gRPC): "host:port".
+     * The gRPC address for clients, as `host:port`.
      * </pre>
      *
      * <code>string address = 2 [json_name = "address"];</code>
@@ -1516,7 +1522,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where clients reach it (gRPC): "host:port".
+     * The gRPC address for clients, as `host:port`.
      * </pre>
      *
      * <code>string address = 2 [json_name = "address"];</code>
@@ -1533,7 +1539,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where clients reach it (gRPC): "host:port".
+     * The gRPC address for clients, as `host:port`.
      * </pre>
      *
      * <code>string address = 2 [json_name = "address"];</code>
@@ -1547,7 +1553,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where clients reach it (gRPC): "host:port".
+     * The gRPC address for clients, as `host:port`.
      * </pre>
      *
      * <code>string address = 2 [json_name = "address"];</code>
@@ -1567,7 +1573,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object datacenter_ = "";
     /**
      * <pre>
-     * The data centre it stands in. Empty if the configuration names none.
+     * The data center of the node. It is empty if none is configured.
      * </pre>
      *
      * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -1587,7 +1593,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The data centre it stands in. Empty if the configuration names none.
+     * The data center of the node. It is empty if none is configured.
      * </pre>
      *
      * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -1608,7 +1614,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The data centre it stands in. Empty if the configuration names none.
+     * The data center of the node. It is empty if none is configured.
      * </pre>
      *
      * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -1625,7 +1631,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The data centre it stands in. Empty if the configuration names none.
+     * The data center of the node. It is empty if none is configured.
      * </pre>
      *
      * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -1639,7 +1645,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The data centre it stands in. Empty if the configuration names none.
+     * The data center of the node. It is empty if none is configured.
      * </pre>
      *
      * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -1659,8 +1665,8 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object zone_ = "";
     /**
      * <pre>
-     * What it shares its fate with (a host, a rack, an availability zone): the replicas of a key are put
-     * in distinct zones while there are enough of them.
+     * The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
+     * different zones if there are enough zones.
      * </pre>
      *
      * <code>string zone = 4 [json_name = "zone"];</code>
@@ -1680,8 +1686,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it shares its fate with (a host, a rack, an availability zone): the replicas of a key are put
-     * in distinct zones while there are enough of them.
+     * The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
+     * different zones if there are enough zones.
      * </pre>
      *
      * <code>string zone = 4 [json_name = "zone"];</code>
@@ -1702,8 +1708,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it shares its fate with (a host, a rack, an availability zone): the replicas of a key are put
-     * in distinct zones while there are enough of them.
+     * The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
+     * different zones if there are enough zones.
      * </pre>
      *
      * <code>string zone = 4 [json_name = "zone"];</code>
@@ -1720,8 +1726,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it shares its fate with (a host, a rack, an availability zone): the replicas of a key are put
-     * in distinct zones while there are enough of them.
+     * The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
+     * different zones if there are enough zones.
      * </pre>
      *
      * <code>string zone = 4 [json_name = "zone"];</code>
@@ -1735,8 +1741,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What it shares its fate with (a host, a rack, an availability zone): the replicas of a key are put
-     * in distinct zones while there are enough of them.
+     * The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
+     * different zones if there are enough zones.
      * </pre>
      *
      * <code>string zone = 4 [json_name = "zone"];</code>
@@ -1756,7 +1762,7 @@ private static final long serialVersionUID = 0L;
     private int state_ = 0;
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 5 [json_name = "state"];</code>
@@ -1767,7 +1773,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 5 [json_name = "state"];</code>
@@ -1782,7 +1788,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 5 [json_name = "state"];</code>
@@ -1795,7 +1801,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 5 [json_name = "state"];</code>
@@ -1812,7 +1818,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 5 [json_name = "state"];</code>
@@ -1828,9 +1834,9 @@ private static final long serialVersionUID = 0L;
     private double phi_ ;
     /**
      * <pre>
-     * How suspicious its silence is: -log10 of the chance that it is still to be heard, by the times between its signs of
-     * life (phi accrual). From 5 on it is SUSPECT, from 8 on it may be FAILED. 0 for the answering node, and for nodes
-     * that it does not listen to itself. At most 1,000.
+     * The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
+     * arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
+     * is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
      * </pre>
      *
      * <code>double phi = 6 [json_name = "phi"];</code>
@@ -1842,9 +1848,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How suspicious its silence is: -log10 of the chance that it is still to be heard, by the times between its signs of
-     * life (phi accrual). From 5 on it is SUSPECT, from 8 on it may be FAILED. 0 for the answering node, and for nodes
-     * that it does not listen to itself. At most 1,000.
+     * The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
+     * arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
+     * is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
      * </pre>
      *
      * <code>double phi = 6 [json_name = "phi"];</code>
@@ -1860,9 +1866,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How suspicious its silence is: -log10 of the chance that it is still to be heard, by the times between its signs of
-     * life (phi accrual). From 5 on it is SUSPECT, from 8 on it may be FAILED. 0 for the answering node, and for nodes
-     * that it does not listen to itself. At most 1,000.
+     * The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
+     * arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
+     * is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
      * </pre>
      *
      * <code>double phi = 6 [json_name = "phi"];</code>
@@ -1885,8 +1891,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-     * do not fit a JavaScript number). Filled only on request.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1899,8 +1905,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-     * do not fit a JavaScript number). Filled only on request.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1911,8 +1917,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-     * do not fit a JavaScript number). Filled only on request.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1924,8 +1930,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-     * do not fit a JavaScript number). Filled only on request.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1938,8 +1944,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-     * do not fit a JavaScript number). Filled only on request.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1958,8 +1964,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-     * do not fit a JavaScript number). Filled only on request.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1977,8 +1983,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-     * do not fit a JavaScript number). Filled only on request.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1996,8 +2002,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-     * do not fit a JavaScript number). Filled only on request.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -2012,8 +2018,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-     * do not fit a JavaScript number). Filled only on request.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -2034,7 +2040,7 @@ private static final long serialVersionUID = 0L;
     private double ownedFraction_ ;
     /**
      * <pre>
-     * The share of all keys of which it holds a replica: 0 to 1. All nodes together: N.
+     * The fraction of all keys for which the node is a replica, from 0 to 1. The fractions of all nodes add up to N.
      * </pre>
      *
      * <code>double owned_fraction = 8 [json_name = "ownedFraction"];</code>
@@ -2046,7 +2052,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The share of all keys of which it holds a replica: 0 to 1. All nodes together: N.
+     * The fraction of all keys for which the node is a replica, from 0 to 1. The fractions of all nodes add up to N.
      * </pre>
      *
      * <code>double owned_fraction = 8 [json_name = "ownedFraction"];</code>
@@ -2062,7 +2068,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The share of all keys of which it holds a replica: 0 to 1. All nodes together: N.
+     * The fraction of all keys for which the node is a replica, from 0 to 1. The fractions of all nodes add up to N.
      * </pre>
      *
      * <code>double owned_fraction = 8 [json_name = "ownedFraction"];</code>
@@ -2080,7 +2086,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> clockSkewBuilder_;
     /**
      * <pre>
-     * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+     * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+     * if the skew is not known yet.
      * </pre>
      *
      * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -2091,7 +2098,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+     * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+     * if the skew is not known yet.
      * </pre>
      *
      * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -2106,7 +2114,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+     * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+     * if the skew is not known yet.
      * </pre>
      *
      * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -2124,7 +2133,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+     * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+     * if the skew is not known yet.
      * </pre>
      *
      * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -2142,7 +2152,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+     * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+     * if the skew is not known yet.
      * </pre>
      *
      * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -2167,7 +2178,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+     * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+     * if the skew is not known yet.
      * </pre>
      *
      * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -2184,7 +2196,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+     * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+     * if the skew is not known yet.
      * </pre>
      *
      * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -2196,7 +2209,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+     * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+     * if the skew is not known yet.
      * </pre>
      *
      * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -2211,7 +2225,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+     * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+     * if the skew is not known yet.
      * </pre>
      *
      * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -2233,7 +2248,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object version_ = "";
     /**
      * <pre>
-     * The release it runs, for example "0.1.0". Empty: not known yet.
+     * The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
      * </pre>
      *
      * <code>string version = 10 [json_name = "version"];</code>
@@ -2253,7 +2268,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The release it runs, for example "0.1.0". Empty: not known yet.
+     * The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
      * </pre>
      *
      * <code>string version = 10 [json_name = "version"];</code>
@@ -2274,7 +2289,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The release it runs, for example "0.1.0". Empty: not known yet.
+     * The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
      * </pre>
      *
      * <code>string version = 10 [json_name = "version"];</code>
@@ -2291,7 +2306,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The release it runs, for example "0.1.0". Empty: not known yet.
+     * The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
      * </pre>
      *
      * <code>string version = 10 [json_name = "version"];</code>
@@ -2305,7 +2320,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The release it runs, for example "0.1.0". Empty: not known yet.
+     * The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
      * </pre>
      *
      * <code>string version = 10 [json_name = "version"];</code>
@@ -2327,8 +2342,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Timestamp, com.google.protobuf.Timestamp.Builder, com.google.protobuf.TimestampOrBuilder> upSinceBuilder_;
     /**
      * <pre>
-     * Since when it has been up; for another node than the answering one, since when that one has heard
-     * from it without a break. Unset: it is not up.
+     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+     * between the two. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2339,8 +2354,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Since when it has been up; for another node than the answering one, since when that one has heard
-     * from it without a break. Unset: it is not up.
+     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+     * between the two. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2355,8 +2370,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Since when it has been up; for another node than the answering one, since when that one has heard
-     * from it without a break. Unset: it is not up.
+     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+     * between the two. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2374,8 +2389,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Since when it has been up; for another node than the answering one, since when that one has heard
-     * from it without a break. Unset: it is not up.
+     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+     * between the two. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2393,8 +2408,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Since when it has been up; for another node than the answering one, since when that one has heard
-     * from it without a break. Unset: it is not up.
+     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+     * between the two. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2419,8 +2434,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Since when it has been up; for another node than the answering one, since when that one has heard
-     * from it without a break. Unset: it is not up.
+     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+     * between the two. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2437,8 +2452,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Since when it has been up; for another node than the answering one, since when that one has heard
-     * from it without a break. Unset: it is not up.
+     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+     * between the two. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2450,8 +2465,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Since when it has been up; for another node than the answering one, since when that one has heard
-     * from it without a break. Unset: it is not up.
+     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+     * between the two. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2466,8 +2481,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Since when it has been up; for another node than the answering one, since when that one has heard
-     * from it without a break. Unset: it is not up.
+     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+     * between the two. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2489,7 +2504,7 @@ private static final long serialVersionUID = 0L;
     private double weight_ ;
     /**
      * <pre>
-     * How many keys it takes in relation to other nodes: 0.1 to 10. Default: 1.
+     * The node's share of the data relative to other nodes, from 0.1 to 10. Default: 1.
      * </pre>
      *
      * <code>double weight = 12 [json_name = "weight"];</code>
@@ -2501,7 +2516,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many keys it takes in relation to other nodes: 0.1 to 10. Default: 1.
+     * The node's share of the data relative to other nodes, from 0.1 to 10. Default: 1.
      * </pre>
      *
      * <code>double weight = 12 [json_name = "weight"];</code>
@@ -2517,7 +2532,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many keys it takes in relation to other nodes: 0.1 to 10. Default: 1.
+     * The node's share of the data relative to other nodes, from 0.1 to 10. Default: 1.
      * </pre>
      *
      * <code>double weight = 12 [json_name = "weight"];</code>
@@ -2533,7 +2548,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object peerAddress_ = "";
     /**
      * <pre>
-     * Where other nodes reach it (gRPC): "host:port". Clients have no business there.
+     * The gRPC address for other nodes, as `host:port`. Clients must not use it.
      * </pre>
      *
      * <code>string peer_address = 13 [json_name = "peerAddress"];</code>
@@ -2553,7 +2568,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where other nodes reach it (gRPC): "host:port". Clients have no business there.
+     * The gRPC address for other nodes, as `host:port`. Clients must not use it.
      * </pre>
      *
      * <code>string peer_address = 13 [json_name = "peerAddress"];</code>
@@ -2574,7 +2589,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where other nodes reach it (gRPC): "host:port". Clients have no business there.
+     * The gRPC address for other nodes, as `host:port`. Clients must not use it.
      * </pre>
      *
      * <code>string peer_address = 13 [json_name = "peerAddress"];</code>
@@ -2591,7 +2606,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where other nodes reach it (gRPC): "host:port". Clients have no business there.
+     * The gRPC address for other nodes, as `host:port`. Clients must not use it.
      * </pre>
      *
      * <code>string peer_address = 13 [json_name = "peerAddress"];</code>
@@ -2605,7 +2620,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where other nodes reach it (gRPC): "host:port". Clients have no business there.
+     * The gRPC address for other nodes, as `host:port`. Clients must not use it.
      * </pre>
      *
      * <code>string peer_address = 13 [json_name = "peerAddress"];</code>
@@ -2627,7 +2642,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> lastHeartbeatAgoBuilder_;
     /**
      * <pre>
-     * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+     * for the responding node itself.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2638,7 +2654,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+     * for the responding node itself.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2653,7 +2670,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+     * for the responding node itself.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2671,7 +2689,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+     * for the responding node itself.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2689,7 +2708,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+     * for the responding node itself.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2714,7 +2734,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+     * for the responding node itself.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2731,7 +2752,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+     * for the responding node itself.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2743,7 +2765,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+     * for the responding node itself.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2758,7 +2781,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+     * for the responding node itself.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2780,7 +2804,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object stateReason_ = "";
     /**
      * <pre>
-     * Why it is in its state, in a sentence for people. Empty for the answering node.
+     * A one-sentence, human-readable explanation of `state`. It is empty for the responding node.
      * </pre>
      *
      * <code>string state_reason = 15 [json_name = "stateReason"];</code>
@@ -2800,7 +2824,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it is in its state, in a sentence for people. Empty for the answering node.
+     * A one-sentence, human-readable explanation of `state`. It is empty for the responding node.
      * </pre>
      *
      * <code>string state_reason = 15 [json_name = "stateReason"];</code>
@@ -2821,7 +2845,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it is in its state, in a sentence for people. Empty for the answering node.
+     * A one-sentence, human-readable explanation of `state`. It is empty for the responding node.
      * </pre>
      *
      * <code>string state_reason = 15 [json_name = "stateReason"];</code>
@@ -2838,7 +2862,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it is in its state, in a sentence for people. Empty for the answering node.
+     * A one-sentence, human-readable explanation of `state`. It is empty for the responding node.
      * </pre>
      *
      * <code>string state_reason = 15 [json_name = "stateReason"];</code>
@@ -2852,7 +2876,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it is in its state, in a sentence for people. Empty for the answering node.
+     * A one-sentence, human-readable explanation of `state`. It is empty for the responding node.
      * </pre>
      *
      * <code>string state_reason = 15 [json_name = "stateReason"];</code>
@@ -2872,7 +2896,7 @@ private static final long serialVersionUID = 0L;
     private long incarnation_ ;
     /**
      * <pre>
-     * Grows whenever the node refutes that it is suspected; what is said of an older one does not count.
+     * A counter that the node increases to refute a suspicion. Reports about an older incarnation are ignored.
      * </pre>
      *
      * <code>uint64 incarnation = 16 [json_name = "incarnation"];</code>
@@ -2884,7 +2908,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Grows whenever the node refutes that it is suspected; what is said of an older one does not count.
+     * A counter that the node increases to refute a suspicion. Reports about an older incarnation are ignored.
      * </pre>
      *
      * <code>uint64 incarnation = 16 [json_name = "incarnation"];</code>
@@ -2900,7 +2924,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Grows whenever the node refutes that it is suspected; what is said of an older one does not count.
+     * A counter that the node increases to refute a suspicion. Reports about an older incarnation are ignored.
      * </pre>
      *
      * <code>uint64 incarnation = 16 [json_name = "incarnation"];</code>

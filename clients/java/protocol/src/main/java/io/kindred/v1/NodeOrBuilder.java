@@ -12,7 +12,7 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * Its name in the configuration, unique in the cluster.
+   * The ID of the node from its configuration, which is unique in the cluster.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -21,7 +21,7 @@ public interface NodeOrBuilder extends
   java.lang.String getId();
   /**
    * <pre>
-   * Its name in the configuration, unique in the cluster.
+   * The ID of the node from its configuration, which is unique in the cluster.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -32,7 +32,7 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * Where clients reach it (gRPC): "host:port".
+   * The gRPC address for clients, as `host:port`.
    * </pre>
    *
    * <code>string address = 2 [json_name = "address"];</code>
@@ -41,7 +41,7 @@ public interface NodeOrBuilder extends
   java.lang.String getAddress();
   /**
    * <pre>
-   * Where clients reach it (gRPC): "host:port".
+   * The gRPC address for clients, as `host:port`.
    * </pre>
    *
    * <code>string address = 2 [json_name = "address"];</code>
@@ -52,7 +52,7 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * The data centre it stands in. Empty if the configuration names none.
+   * The data center of the node. It is empty if none is configured.
    * </pre>
    *
    * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -61,7 +61,7 @@ public interface NodeOrBuilder extends
   java.lang.String getDatacenter();
   /**
    * <pre>
-   * The data centre it stands in. Empty if the configuration names none.
+   * The data center of the node. It is empty if none is configured.
    * </pre>
    *
    * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -72,8 +72,8 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * What it shares its fate with (a host, a rack, an availability zone): the replicas of a key are put
-   * in distinct zones while there are enough of them.
+   * The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
+   * different zones if there are enough zones.
    * </pre>
    *
    * <code>string zone = 4 [json_name = "zone"];</code>
@@ -82,8 +82,8 @@ public interface NodeOrBuilder extends
   java.lang.String getZone();
   /**
    * <pre>
-   * What it shares its fate with (a host, a rack, an availability zone): the replicas of a key are put
-   * in distinct zones while there are enough of them.
+   * The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
+   * different zones if there are enough zones.
    * </pre>
    *
    * <code>string zone = 4 [json_name = "zone"];</code>
@@ -94,7 +94,7 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * Whether it answers the answering node.
+   * The state of the node as the responding node sees it.
    * </pre>
    *
    * <code>.kindred.v1.NodeState state = 5 [json_name = "state"];</code>
@@ -103,7 +103,7 @@ public interface NodeOrBuilder extends
   int getStateValue();
   /**
    * <pre>
-   * Whether it answers the answering node.
+   * The state of the node as the responding node sees it.
    * </pre>
    *
    * <code>.kindred.v1.NodeState state = 5 [json_name = "state"];</code>
@@ -113,9 +113,9 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * How suspicious its silence is: -log10 of the chance that it is still to be heard, by the times between its signs of
-   * life (phi accrual). From 5 on it is SUSPECT, from 8 on it may be FAILED. 0 for the answering node, and for nodes
-   * that it does not listen to itself. At most 1,000.
+   * The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
+   * arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
+   * is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
    * </pre>
    *
    * <code>double phi = 6 [json_name = "phi"];</code>
@@ -125,8 +125,8 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-   * do not fit a JavaScript number). Filled only on request.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -136,8 +136,8 @@ public interface NodeOrBuilder extends
       getTokensList();
   /**
    * <pre>
-   * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-   * do not fit a JavaScript number). Filled only on request.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -146,8 +146,8 @@ public interface NodeOrBuilder extends
   int getTokensCount();
   /**
    * <pre>
-   * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-   * do not fit a JavaScript number). Filled only on request.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -157,8 +157,8 @@ public interface NodeOrBuilder extends
   java.lang.String getTokens(int index);
   /**
    * <pre>
-   * Its virtual nodes: ring tokens in ascending order, 16 lower-case hexadecimal digits each (64 bits
-   * do not fit a JavaScript number). Filled only on request.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
+   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -170,7 +170,7 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * The share of all keys of which it holds a replica: 0 to 1. All nodes together: N.
+   * The fraction of all keys for which the node is a replica, from 0 to 1. The fractions of all nodes add up to N.
    * </pre>
    *
    * <code>double owned_fraction = 8 [json_name = "ownedFraction"];</code>
@@ -180,7 +180,8 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+   * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+   * if the skew is not known yet.
    * </pre>
    *
    * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -189,7 +190,8 @@ public interface NodeOrBuilder extends
   boolean hasClockSkew();
   /**
    * <pre>
-   * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+   * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+   * if the skew is not known yet.
    * </pre>
    *
    * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -198,7 +200,8 @@ public interface NodeOrBuilder extends
   com.google.protobuf.Duration getClockSkew();
   /**
    * <pre>
-   * How far its clock is ahead of the answering node's; negative: behind. Unset: not known yet.
+   * How far the node's clock is ahead of the responding node's clock. It is negative if the clock is behind, and unset
+   * if the skew is not known yet.
    * </pre>
    *
    * <code>.google.protobuf.Duration clock_skew = 9 [json_name = "clockSkew"];</code>
@@ -207,7 +210,7 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * The release it runs, for example "0.1.0". Empty: not known yet.
+   * The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
    * </pre>
    *
    * <code>string version = 10 [json_name = "version"];</code>
@@ -216,7 +219,7 @@ public interface NodeOrBuilder extends
   java.lang.String getVersion();
   /**
    * <pre>
-   * The release it runs, for example "0.1.0". Empty: not known yet.
+   * The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
    * </pre>
    *
    * <code>string version = 10 [json_name = "version"];</code>
@@ -227,8 +230,8 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * Since when it has been up; for another node than the answering one, since when that one has heard
-   * from it without a break. Unset: it is not up.
+   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+   * between the two. It is unset if the node is not up.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -237,8 +240,8 @@ public interface NodeOrBuilder extends
   boolean hasUpSince();
   /**
    * <pre>
-   * Since when it has been up; for another node than the answering one, since when that one has heard
-   * from it without a break. Unset: it is not up.
+   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+   * between the two. It is unset if the node is not up.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -247,8 +250,8 @@ public interface NodeOrBuilder extends
   com.google.protobuf.Timestamp getUpSince();
   /**
    * <pre>
-   * Since when it has been up; for another node than the answering one, since when that one has heard
-   * from it without a break. Unset: it is not up.
+   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
+   * between the two. It is unset if the node is not up.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -257,7 +260,7 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * How many keys it takes in relation to other nodes: 0.1 to 10. Default: 1.
+   * The node's share of the data relative to other nodes, from 0.1 to 10. Default: 1.
    * </pre>
    *
    * <code>double weight = 12 [json_name = "weight"];</code>
@@ -267,7 +270,7 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * Where other nodes reach it (gRPC): "host:port". Clients have no business there.
+   * The gRPC address for other nodes, as `host:port`. Clients must not use it.
    * </pre>
    *
    * <code>string peer_address = 13 [json_name = "peerAddress"];</code>
@@ -276,7 +279,7 @@ public interface NodeOrBuilder extends
   java.lang.String getPeerAddress();
   /**
    * <pre>
-   * Where other nodes reach it (gRPC): "host:port". Clients have no business there.
+   * The gRPC address for other nodes, as `host:port`. Clients must not use it.
    * </pre>
    *
    * <code>string peer_address = 13 [json_name = "peerAddress"];</code>
@@ -287,7 +290,8 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+   * for the responding node itself.
    * </pre>
    *
    * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -296,7 +300,8 @@ public interface NodeOrBuilder extends
   boolean hasLastHeartbeatAgo();
   /**
    * <pre>
-   * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+   * for the responding node itself.
    * </pre>
    *
    * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -305,7 +310,8 @@ public interface NodeOrBuilder extends
   com.google.protobuf.Duration getLastHeartbeatAgo();
   /**
    * <pre>
-   * How long ago the answering node last heard from it directly. Unset: never, or it is the answering node.
+   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
+   * for the responding node itself.
    * </pre>
    *
    * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -314,7 +320,7 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * Why it is in its state, in a sentence for people. Empty for the answering node.
+   * A one-sentence, human-readable explanation of `state`. It is empty for the responding node.
    * </pre>
    *
    * <code>string state_reason = 15 [json_name = "stateReason"];</code>
@@ -323,7 +329,7 @@ public interface NodeOrBuilder extends
   java.lang.String getStateReason();
   /**
    * <pre>
-   * Why it is in its state, in a sentence for people. Empty for the answering node.
+   * A one-sentence, human-readable explanation of `state`. It is empty for the responding node.
    * </pre>
    *
    * <code>string state_reason = 15 [json_name = "stateReason"];</code>
@@ -334,7 +340,7 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * Grows whenever the node refutes that it is suspected; what is said of an older one does not count.
+   * A counter that the node increases to refute a suspicion. Reports about an older incarnation are ignored.
    * </pre>
    *
    * <code>uint64 incarnation = 16 [json_name = "incarnation"];</code>

@@ -7,8 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Whether a node answers, as another node sees it. It decides which nodes are asked and where hints
- * are needed; it never decides who owns a key.
+ * The availability of a node as another node sees it. The state determines which replicas are contacted and when hints
+ * are stored. It never changes which nodes are the replicas of a key.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.NodeState}
@@ -26,7 +26,7 @@ public enum NodeState
   NODE_STATE_UNSPECIFIED(0),
   /**
    * <pre>
-   * It answers.
+   * The node is responding.
    * </pre>
    *
    * <code>NODE_STATE_UP = 2;</code>
@@ -34,7 +34,7 @@ public enum NodeState
   NODE_STATE_UP(2),
   /**
    * <pre>
-   * It has been silent for longer than usual: asked last, still written to.
+   * The node has been silent for longer than usual. It is queried last, but still receives writes.
    * </pre>
    *
    * <code>NODE_STATE_SUSPECT = 3;</code>
@@ -42,7 +42,7 @@ public enum NodeState
   NODE_STATE_SUSPECT(3),
   /**
    * <pre>
-   * It has been silent for so long that it counts as down: hints stand in for it.
+   * The node has been silent for so long that it is considered down. Its writes are stored as hints.
    * </pre>
    *
    * <code>NODE_STATE_FAILED = 4;</code>
@@ -70,7 +70,7 @@ public enum NodeState
   public static final int NODE_STATE_UNSPECIFIED_VALUE = 0;
   /**
    * <pre>
-   * It answers.
+   * The node is responding.
    * </pre>
    *
    * <code>NODE_STATE_UP = 2;</code>
@@ -78,7 +78,7 @@ public enum NodeState
   public static final int NODE_STATE_UP_VALUE = 2;
   /**
    * <pre>
-   * It has been silent for longer than usual: asked last, still written to.
+   * The node has been silent for longer than usual. It is queried last, but still receives writes.
    * </pre>
    *
    * <code>NODE_STATE_SUSPECT = 3;</code>
@@ -86,7 +86,7 @@ public enum NodeState
   public static final int NODE_STATE_SUSPECT_VALUE = 3;
   /**
    * <pre>
-   * It has been silent for so long that it counts as down: hints stand in for it.
+   * The node has been silent for so long that it is considered down. Its writes are stored as hints.
    * </pre>
    *
    * <code>NODE_STATE_FAILED = 4;</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * One operation of a pipeline.
+ * One operation in a pipeline.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Operation}
@@ -105,7 +105,7 @@ private static final long serialVersionUID = 0L;
   private long id_ = 0L;
   /**
    * <pre>
-   * Chosen by the client: below 2^53, and unique among those in flight on this stream.
+   * An ID that the client chooses. It must be less than 2^53 and unique among the operations in flight on this stream.
    * </pre>
    *
    * <code>uint64 id = 1 [json_name = "id"];</code>
@@ -119,7 +119,7 @@ private static final long serialVersionUID = 0L;
   public static final int GET_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * Read a key.
+   * Reads a key.
    * </pre>
    *
    * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -131,7 +131,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Read a key.
+   * Reads a key.
    * </pre>
    *
    * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -146,7 +146,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Read a key.
+   * Reads a key.
    * </pre>
    *
    * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -162,7 +162,7 @@ private static final long serialVersionUID = 0L;
   public static final int PUT_FIELD_NUMBER = 3;
   /**
    * <pre>
-   * Store a value.
+   * Stores a value.
    * </pre>
    *
    * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -174,7 +174,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Store a value.
+   * Stores a value.
    * </pre>
    *
    * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -189,7 +189,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Store a value.
+   * Stores a value.
    * </pre>
    *
    * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -205,7 +205,7 @@ private static final long serialVersionUID = 0L;
   public static final int DELETE_FIELD_NUMBER = 4;
   /**
    * <pre>
-   * Delete a key.
+   * Deletes a key.
    * </pre>
    *
    * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -217,7 +217,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Delete a key.
+   * Deletes a key.
    * </pre>
    *
    * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -232,7 +232,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Delete a key.
+   * Deletes a key.
    * </pre>
    *
    * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -248,7 +248,7 @@ private static final long serialVersionUID = 0L;
   public static final int TOUCH_FIELD_NUMBER = 6;
   /**
    * <pre>
-   * Change when a key expires.
+   * Changes the expiration time of a key.
    * </pre>
    *
    * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -260,7 +260,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Change when a key expires.
+   * Changes the expiration time of a key.
    * </pre>
    *
    * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -275,7 +275,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Change when a key expires.
+   * Changes the expiration time of a key.
    * </pre>
    *
    * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -291,7 +291,7 @@ private static final long serialVersionUID = 0L;
   public static final int UPDATE_FIELD_NUMBER = 7;
   /**
    * <pre>
-   * Change a value that merges by itself.
+   * Updates a CRDT.
    * </pre>
    *
    * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -303,7 +303,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Change a value that merges by itself.
+   * Updates a CRDT.
    * </pre>
    *
    * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -318,7 +318,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Change a value that merges by itself.
+   * Updates a CRDT.
    * </pre>
    *
    * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -335,8 +335,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Duration timeout_;
   /**
    * <pre>
-   * How long this operation may take, from its arrival. More than zero; longer than the server's
-   * limit is cut to it. Default: the server's default for calls without a deadline.
+   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
    * </pre>
    *
    * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -348,8 +348,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long this operation may take, from its arrival. More than zero; longer than the server's
-   * limit is cut to it. Default: the server's default for calls without a deadline.
+   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
    * </pre>
    *
    * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -361,8 +361,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long this operation may take, from its arrival. More than zero; longer than the server's
-   * limit is cut to it. Default: the server's default for calls without a deadline.
+   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
    * </pre>
    *
    * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -636,7 +636,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One operation of a pipeline.
+   * One operation in a pipeline.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Operation}
@@ -922,7 +922,7 @@ private static final long serialVersionUID = 0L;
     private long id_ ;
     /**
      * <pre>
-     * Chosen by the client: below 2^53, and unique among those in flight on this stream.
+     * An ID that the client chooses. It must be less than 2^53 and unique among the operations in flight on this stream.
      * </pre>
      *
      * <code>uint64 id = 1 [json_name = "id"];</code>
@@ -934,7 +934,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Chosen by the client: below 2^53, and unique among those in flight on this stream.
+     * An ID that the client chooses. It must be less than 2^53 and unique among the operations in flight on this stream.
      * </pre>
      *
      * <code>uint64 id = 1 [json_name = "id"];</code>
@@ -950,7 +950,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Chosen by the client: below 2^53, and unique among those in flight on this stream.
+     * An ID that the client chooses. It must be less than 2^53 and unique among the operations in flight on this stream.
      * </pre>
      *
      * <code>uint64 id = 1 [json_name = "id"];</code>
@@ -967,7 +967,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.GetRequest, io.kindred.v1.GetRequest.Builder, io.kindred.v1.GetRequestOrBuilder> getBuilder_;
     /**
      * <pre>
-     * Read a key.
+     * Reads a key.
      * </pre>
      *
      * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -979,7 +979,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Read a key.
+     * Reads a key.
      * </pre>
      *
      * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -1001,7 +1001,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Read a key.
+     * Reads a key.
      * </pre>
      *
      * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -1019,7 +1019,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Read a key.
+     * Reads a key.
      * </pre>
      *
      * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -1037,7 +1037,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Read a key.
+     * Reads a key.
      * </pre>
      *
      * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -1064,7 +1064,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Read a key.
+     * Reads a key.
      * </pre>
      *
      * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -1087,7 +1087,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Read a key.
+     * Reads a key.
      * </pre>
      *
      * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -1097,7 +1097,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Read a key.
+     * Reads a key.
      * </pre>
      *
      * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -1115,7 +1115,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Read a key.
+     * Reads a key.
      * </pre>
      *
      * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -1143,7 +1143,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.PutRequest, io.kindred.v1.PutRequest.Builder, io.kindred.v1.PutRequestOrBuilder> putBuilder_;
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -1155,7 +1155,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -1177,7 +1177,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -1195,7 +1195,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -1213,7 +1213,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -1240,7 +1240,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -1263,7 +1263,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -1273,7 +1273,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -1291,7 +1291,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Store a value.
+     * Stores a value.
      * </pre>
      *
      * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -1319,7 +1319,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.DeleteRequest, io.kindred.v1.DeleteRequest.Builder, io.kindred.v1.DeleteRequestOrBuilder> deleteBuilder_;
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -1331,7 +1331,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -1353,7 +1353,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -1371,7 +1371,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -1389,7 +1389,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -1416,7 +1416,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -1439,7 +1439,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -1449,7 +1449,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -1467,7 +1467,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete a key.
+     * Deletes a key.
      * </pre>
      *
      * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -1495,7 +1495,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.TouchRequest, io.kindred.v1.TouchRequest.Builder, io.kindred.v1.TouchRequestOrBuilder> touchBuilder_;
     /**
      * <pre>
-     * Change when a key expires.
+     * Changes the expiration time of a key.
      * </pre>
      *
      * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -1507,7 +1507,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change when a key expires.
+     * Changes the expiration time of a key.
      * </pre>
      *
      * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -1529,7 +1529,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change when a key expires.
+     * Changes the expiration time of a key.
      * </pre>
      *
      * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -1547,7 +1547,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change when a key expires.
+     * Changes the expiration time of a key.
      * </pre>
      *
      * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -1565,7 +1565,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change when a key expires.
+     * Changes the expiration time of a key.
      * </pre>
      *
      * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -1592,7 +1592,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change when a key expires.
+     * Changes the expiration time of a key.
      * </pre>
      *
      * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -1615,7 +1615,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change when a key expires.
+     * Changes the expiration time of a key.
      * </pre>
      *
      * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -1625,7 +1625,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change when a key expires.
+     * Changes the expiration time of a key.
      * </pre>
      *
      * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -1643,7 +1643,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change when a key expires.
+     * Changes the expiration time of a key.
      * </pre>
      *
      * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -1671,7 +1671,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.UpdateRequest, io.kindred.v1.UpdateRequest.Builder, io.kindred.v1.UpdateRequestOrBuilder> updateBuilder_;
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -1683,7 +1683,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -1705,7 +1705,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -1723,7 +1723,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -1741,7 +1741,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -1768,7 +1768,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -1791,7 +1791,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -1801,7 +1801,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -1819,7 +1819,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Change a value that merges by itself.
+     * Updates a CRDT.
      * </pre>
      *
      * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -1848,8 +1848,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> timeoutBuilder_;
     /**
      * <pre>
-     * How long this operation may take, from its arrival. More than zero; longer than the server's
-     * limit is cut to it. Default: the server's default for calls without a deadline.
+     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1860,8 +1860,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long this operation may take, from its arrival. More than zero; longer than the server's
-     * limit is cut to it. Default: the server's default for calls without a deadline.
+     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1876,8 +1876,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long this operation may take, from its arrival. More than zero; longer than the server's
-     * limit is cut to it. Default: the server's default for calls without a deadline.
+     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1895,8 +1895,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long this operation may take, from its arrival. More than zero; longer than the server's
-     * limit is cut to it. Default: the server's default for calls without a deadline.
+     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1914,8 +1914,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long this operation may take, from its arrival. More than zero; longer than the server's
-     * limit is cut to it. Default: the server's default for calls without a deadline.
+     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1940,8 +1940,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long this operation may take, from its arrival. More than zero; longer than the server's
-     * limit is cut to it. Default: the server's default for calls without a deadline.
+     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1958,8 +1958,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long this operation may take, from its arrival. More than zero; longer than the server's
-     * limit is cut to it. Default: the server's default for calls without a deadline.
+     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1971,8 +1971,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long this operation may take, from its arrival. More than zero; longer than the server's
-     * limit is cut to it. Default: the server's default for calls without a deadline.
+     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1987,8 +1987,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long this operation may take, from its arrival. More than zero; longer than the server's
-     * limit is cut to it. Default: the server's default for calls without a deadline.
+     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>

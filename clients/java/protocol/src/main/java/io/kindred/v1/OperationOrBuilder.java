@@ -12,7 +12,7 @@ public interface OperationOrBuilder extends
 
   /**
    * <pre>
-   * Chosen by the client: below 2^53, and unique among those in flight on this stream.
+   * An ID that the client chooses. It must be less than 2^53 and unique among the operations in flight on this stream.
    * </pre>
    *
    * <code>uint64 id = 1 [json_name = "id"];</code>
@@ -22,7 +22,7 @@ public interface OperationOrBuilder extends
 
   /**
    * <pre>
-   * Read a key.
+   * Reads a key.
    * </pre>
    *
    * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -31,7 +31,7 @@ public interface OperationOrBuilder extends
   boolean hasGet();
   /**
    * <pre>
-   * Read a key.
+   * Reads a key.
    * </pre>
    *
    * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -40,7 +40,7 @@ public interface OperationOrBuilder extends
   io.kindred.v1.GetRequest getGet();
   /**
    * <pre>
-   * Read a key.
+   * Reads a key.
    * </pre>
    *
    * <code>.kindred.v1.GetRequest get = 2 [json_name = "get"];</code>
@@ -49,7 +49,7 @@ public interface OperationOrBuilder extends
 
   /**
    * <pre>
-   * Store a value.
+   * Stores a value.
    * </pre>
    *
    * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -58,7 +58,7 @@ public interface OperationOrBuilder extends
   boolean hasPut();
   /**
    * <pre>
-   * Store a value.
+   * Stores a value.
    * </pre>
    *
    * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -67,7 +67,7 @@ public interface OperationOrBuilder extends
   io.kindred.v1.PutRequest getPut();
   /**
    * <pre>
-   * Store a value.
+   * Stores a value.
    * </pre>
    *
    * <code>.kindred.v1.PutRequest put = 3 [json_name = "put"];</code>
@@ -76,7 +76,7 @@ public interface OperationOrBuilder extends
 
   /**
    * <pre>
-   * Delete a key.
+   * Deletes a key.
    * </pre>
    *
    * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -85,7 +85,7 @@ public interface OperationOrBuilder extends
   boolean hasDelete();
   /**
    * <pre>
-   * Delete a key.
+   * Deletes a key.
    * </pre>
    *
    * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -94,7 +94,7 @@ public interface OperationOrBuilder extends
   io.kindred.v1.DeleteRequest getDelete();
   /**
    * <pre>
-   * Delete a key.
+   * Deletes a key.
    * </pre>
    *
    * <code>.kindred.v1.DeleteRequest delete = 4 [json_name = "delete"];</code>
@@ -103,7 +103,7 @@ public interface OperationOrBuilder extends
 
   /**
    * <pre>
-   * Change when a key expires.
+   * Changes the expiration time of a key.
    * </pre>
    *
    * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -112,7 +112,7 @@ public interface OperationOrBuilder extends
   boolean hasTouch();
   /**
    * <pre>
-   * Change when a key expires.
+   * Changes the expiration time of a key.
    * </pre>
    *
    * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -121,7 +121,7 @@ public interface OperationOrBuilder extends
   io.kindred.v1.TouchRequest getTouch();
   /**
    * <pre>
-   * Change when a key expires.
+   * Changes the expiration time of a key.
    * </pre>
    *
    * <code>.kindred.v1.TouchRequest touch = 6 [json_name = "touch"];</code>
@@ -130,7 +130,7 @@ public interface OperationOrBuilder extends
 
   /**
    * <pre>
-   * Change a value that merges by itself.
+   * Updates a CRDT.
    * </pre>
    *
    * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -139,7 +139,7 @@ public interface OperationOrBuilder extends
   boolean hasUpdate();
   /**
    * <pre>
-   * Change a value that merges by itself.
+   * Updates a CRDT.
    * </pre>
    *
    * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -148,7 +148,7 @@ public interface OperationOrBuilder extends
   io.kindred.v1.UpdateRequest getUpdate();
   /**
    * <pre>
-   * Change a value that merges by itself.
+   * Updates a CRDT.
    * </pre>
    *
    * <code>.kindred.v1.UpdateRequest update = 7 [json_name = "update"];</code>
@@ -157,8 +157,8 @@ public interface OperationOrBuilder extends
 
   /**
    * <pre>
-   * How long this operation may take, from its arrival. More than zero; longer than the server's
-   * limit is cut to it. Default: the server's default for calls without a deadline.
+   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
    * </pre>
    *
    * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -167,8 +167,8 @@ public interface OperationOrBuilder extends
   boolean hasTimeout();
   /**
    * <pre>
-   * How long this operation may take, from its arrival. More than zero; longer than the server's
-   * limit is cut to it. Default: the server's default for calls without a deadline.
+   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
    * </pre>
    *
    * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -177,8 +177,8 @@ public interface OperationOrBuilder extends
   com.google.protobuf.Duration getTimeout();
   /**
    * <pre>
-   * How long this operation may take, from its arrival. More than zero; longer than the server's
-   * limit is cut to it. Default: the server's default for calls without a deadline.
+   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
+   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
    * </pre>
    *
    * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The result of one operation of a pipeline.
+ * The result of one operation in a pipeline.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.OperationResult}
@@ -105,7 +105,7 @@ private static final long serialVersionUID = 0L;
   private long id_ = 0L;
   /**
    * <pre>
-   * Which operation: its Operation.id.
+   * The `Operation.id` of the operation.
    * </pre>
    *
    * <code>uint64 id = 1 [json_name = "id"];</code>
@@ -120,7 +120,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ItemStatus status_;
   /**
    * <pre>
-   * Why the operation failed. Unset: OK.
+   * The error for this operation. It is unset if the operation succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -132,7 +132,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why the operation failed. Unset: OK.
+   * The error for this operation. It is unset if the operation succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -144,7 +144,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why the operation failed. Unset: OK.
+   * The error for this operation. It is unset if the operation succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -157,7 +157,7 @@ private static final long serialVersionUID = 0L;
   public static final int GET_FIELD_NUMBER = 3;
   /**
    * <pre>
-   * The answer to a get.
+   * The result of a get.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -169,7 +169,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to a get.
+   * The result of a get.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -184,7 +184,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to a get.
+   * The result of a get.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -200,7 +200,7 @@ private static final long serialVersionUID = 0L;
   public static final int PUT_FIELD_NUMBER = 4;
   /**
    * <pre>
-   * The answer to a put.
+   * The result of a put.
    * </pre>
    *
    * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -212,7 +212,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to a put.
+   * The result of a put.
    * </pre>
    *
    * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -227,7 +227,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to a put.
+   * The result of a put.
    * </pre>
    *
    * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -243,7 +243,7 @@ private static final long serialVersionUID = 0L;
   public static final int DELETE_FIELD_NUMBER = 5;
   /**
    * <pre>
-   * The answer to a delete.
+   * The result of a deletion.
    * </pre>
    *
    * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -255,7 +255,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to a delete.
+   * The result of a deletion.
    * </pre>
    *
    * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -270,7 +270,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to a delete.
+   * The result of a deletion.
    * </pre>
    *
    * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -286,7 +286,7 @@ private static final long serialVersionUID = 0L;
   public static final int TOUCH_FIELD_NUMBER = 6;
   /**
    * <pre>
-   * The answer to a touch.
+   * The result of a touch.
    * </pre>
    *
    * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -298,7 +298,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to a touch.
+   * The result of a touch.
    * </pre>
    *
    * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -313,7 +313,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to a touch.
+   * The result of a touch.
    * </pre>
    *
    * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -329,7 +329,7 @@ private static final long serialVersionUID = 0L;
   public static final int UPDATE_FIELD_NUMBER = 7;
   /**
    * <pre>
-   * The answer to an update.
+   * The result of an update.
    * </pre>
    *
    * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -341,7 +341,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to an update.
+   * The result of an update.
    * </pre>
    *
    * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -356,7 +356,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The answer to an update.
+   * The result of an update.
    * </pre>
    *
    * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -633,7 +633,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The result of one operation of a pipeline.
+   * The result of one operation in a pipeline.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.OperationResult}
@@ -919,7 +919,7 @@ private static final long serialVersionUID = 0L;
     private long id_ ;
     /**
      * <pre>
-     * Which operation: its Operation.id.
+     * The `Operation.id` of the operation.
      * </pre>
      *
      * <code>uint64 id = 1 [json_name = "id"];</code>
@@ -931,7 +931,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which operation: its Operation.id.
+     * The `Operation.id` of the operation.
      * </pre>
      *
      * <code>uint64 id = 1 [json_name = "id"];</code>
@@ -947,7 +947,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which operation: its Operation.id.
+     * The `Operation.id` of the operation.
      * </pre>
      *
      * <code>uint64 id = 1 [json_name = "id"];</code>
@@ -965,7 +965,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ItemStatus, io.kindred.v1.ItemStatus.Builder, io.kindred.v1.ItemStatusOrBuilder> statusBuilder_;
     /**
      * <pre>
-     * Why the operation failed. Unset: OK.
+     * The error for this operation. It is unset if the operation succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -976,7 +976,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why the operation failed. Unset: OK.
+     * The error for this operation. It is unset if the operation succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -991,7 +991,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why the operation failed. Unset: OK.
+     * The error for this operation. It is unset if the operation succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -1009,7 +1009,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why the operation failed. Unset: OK.
+     * The error for this operation. It is unset if the operation succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -1027,7 +1027,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why the operation failed. Unset: OK.
+     * The error for this operation. It is unset if the operation succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -1052,7 +1052,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why the operation failed. Unset: OK.
+     * The error for this operation. It is unset if the operation succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -1069,7 +1069,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why the operation failed. Unset: OK.
+     * The error for this operation. It is unset if the operation succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -1081,7 +1081,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why the operation failed. Unset: OK.
+     * The error for this operation. It is unset if the operation succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -1096,7 +1096,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why the operation failed. Unset: OK.
+     * The error for this operation. It is unset if the operation succeeded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -1119,7 +1119,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.GetResponse, io.kindred.v1.GetResponse.Builder, io.kindred.v1.GetResponseOrBuilder> getBuilder_;
     /**
      * <pre>
-     * The answer to a get.
+     * The result of a get.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -1131,7 +1131,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a get.
+     * The result of a get.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -1153,7 +1153,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a get.
+     * The result of a get.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -1171,7 +1171,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a get.
+     * The result of a get.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -1189,7 +1189,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a get.
+     * The result of a get.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -1216,7 +1216,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a get.
+     * The result of a get.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -1239,7 +1239,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a get.
+     * The result of a get.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -1249,7 +1249,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a get.
+     * The result of a get.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -1267,7 +1267,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a get.
+     * The result of a get.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -1295,7 +1295,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.PutResponse, io.kindred.v1.PutResponse.Builder, io.kindred.v1.PutResponseOrBuilder> putBuilder_;
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -1307,7 +1307,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -1329,7 +1329,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -1347,7 +1347,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -1365,7 +1365,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -1392,7 +1392,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -1415,7 +1415,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -1425,7 +1425,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -1443,7 +1443,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a put.
+     * The result of a put.
      * </pre>
      *
      * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -1471,7 +1471,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.DeleteResponse, io.kindred.v1.DeleteResponse.Builder, io.kindred.v1.DeleteResponseOrBuilder> deleteBuilder_;
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -1483,7 +1483,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -1505,7 +1505,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -1523,7 +1523,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -1541,7 +1541,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -1568,7 +1568,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -1591,7 +1591,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -1601,7 +1601,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -1619,7 +1619,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a delete.
+     * The result of a deletion.
      * </pre>
      *
      * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -1647,7 +1647,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.TouchResponse, io.kindred.v1.TouchResponse.Builder, io.kindred.v1.TouchResponseOrBuilder> touchBuilder_;
     /**
      * <pre>
-     * The answer to a touch.
+     * The result of a touch.
      * </pre>
      *
      * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -1659,7 +1659,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a touch.
+     * The result of a touch.
      * </pre>
      *
      * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -1681,7 +1681,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a touch.
+     * The result of a touch.
      * </pre>
      *
      * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -1699,7 +1699,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a touch.
+     * The result of a touch.
      * </pre>
      *
      * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -1717,7 +1717,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a touch.
+     * The result of a touch.
      * </pre>
      *
      * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -1744,7 +1744,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a touch.
+     * The result of a touch.
      * </pre>
      *
      * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -1767,7 +1767,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a touch.
+     * The result of a touch.
      * </pre>
      *
      * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -1777,7 +1777,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a touch.
+     * The result of a touch.
      * </pre>
      *
      * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -1795,7 +1795,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to a touch.
+     * The result of a touch.
      * </pre>
      *
      * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -1823,7 +1823,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.UpdateResponse, io.kindred.v1.UpdateResponse.Builder, io.kindred.v1.UpdateResponseOrBuilder> updateBuilder_;
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -1835,7 +1835,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -1857,7 +1857,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -1875,7 +1875,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -1893,7 +1893,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -1920,7 +1920,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -1943,7 +1943,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -1953,7 +1953,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -1971,7 +1971,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The answer to an update.
+     * The result of an update.
      * </pre>
      *
      * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>

@@ -12,7 +12,7 @@ public interface OperationResultOrBuilder extends
 
   /**
    * <pre>
-   * Which operation: its Operation.id.
+   * The `Operation.id` of the operation.
    * </pre>
    *
    * <code>uint64 id = 1 [json_name = "id"];</code>
@@ -22,7 +22,7 @@ public interface OperationResultOrBuilder extends
 
   /**
    * <pre>
-   * Why the operation failed. Unset: OK.
+   * The error for this operation. It is unset if the operation succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -31,7 +31,7 @@ public interface OperationResultOrBuilder extends
   boolean hasStatus();
   /**
    * <pre>
-   * Why the operation failed. Unset: OK.
+   * The error for this operation. It is unset if the operation succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -40,7 +40,7 @@ public interface OperationResultOrBuilder extends
   io.kindred.v1.ItemStatus getStatus();
   /**
    * <pre>
-   * Why the operation failed. Unset: OK.
+   * The error for this operation. It is unset if the operation succeeded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus status = 2 [json_name = "status"];</code>
@@ -49,7 +49,7 @@ public interface OperationResultOrBuilder extends
 
   /**
    * <pre>
-   * The answer to a get.
+   * The result of a get.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -58,7 +58,7 @@ public interface OperationResultOrBuilder extends
   boolean hasGet();
   /**
    * <pre>
-   * The answer to a get.
+   * The result of a get.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -67,7 +67,7 @@ public interface OperationResultOrBuilder extends
   io.kindred.v1.GetResponse getGet();
   /**
    * <pre>
-   * The answer to a get.
+   * The result of a get.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse get = 3 [json_name = "get"];</code>
@@ -76,7 +76,7 @@ public interface OperationResultOrBuilder extends
 
   /**
    * <pre>
-   * The answer to a put.
+   * The result of a put.
    * </pre>
    *
    * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -85,7 +85,7 @@ public interface OperationResultOrBuilder extends
   boolean hasPut();
   /**
    * <pre>
-   * The answer to a put.
+   * The result of a put.
    * </pre>
    *
    * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -94,7 +94,7 @@ public interface OperationResultOrBuilder extends
   io.kindred.v1.PutResponse getPut();
   /**
    * <pre>
-   * The answer to a put.
+   * The result of a put.
    * </pre>
    *
    * <code>.kindred.v1.PutResponse put = 4 [json_name = "put"];</code>
@@ -103,7 +103,7 @@ public interface OperationResultOrBuilder extends
 
   /**
    * <pre>
-   * The answer to a delete.
+   * The result of a deletion.
    * </pre>
    *
    * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -112,7 +112,7 @@ public interface OperationResultOrBuilder extends
   boolean hasDelete();
   /**
    * <pre>
-   * The answer to a delete.
+   * The result of a deletion.
    * </pre>
    *
    * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -121,7 +121,7 @@ public interface OperationResultOrBuilder extends
   io.kindred.v1.DeleteResponse getDelete();
   /**
    * <pre>
-   * The answer to a delete.
+   * The result of a deletion.
    * </pre>
    *
    * <code>.kindred.v1.DeleteResponse delete = 5 [json_name = "delete"];</code>
@@ -130,7 +130,7 @@ public interface OperationResultOrBuilder extends
 
   /**
    * <pre>
-   * The answer to a touch.
+   * The result of a touch.
    * </pre>
    *
    * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -139,7 +139,7 @@ public interface OperationResultOrBuilder extends
   boolean hasTouch();
   /**
    * <pre>
-   * The answer to a touch.
+   * The result of a touch.
    * </pre>
    *
    * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -148,7 +148,7 @@ public interface OperationResultOrBuilder extends
   io.kindred.v1.TouchResponse getTouch();
   /**
    * <pre>
-   * The answer to a touch.
+   * The result of a touch.
    * </pre>
    *
    * <code>.kindred.v1.TouchResponse touch = 6 [json_name = "touch"];</code>
@@ -157,7 +157,7 @@ public interface OperationResultOrBuilder extends
 
   /**
    * <pre>
-   * The answer to an update.
+   * The result of an update.
    * </pre>
    *
    * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -166,7 +166,7 @@ public interface OperationResultOrBuilder extends
   boolean hasUpdate();
   /**
    * <pre>
-   * The answer to an update.
+   * The result of an update.
    * </pre>
    *
    * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>
@@ -175,7 +175,7 @@ public interface OperationResultOrBuilder extends
   io.kindred.v1.UpdateResponse getUpdate();
   /**
    * <pre>
-   * The answer to an update.
+   * The result of an update.
    * </pre>
    *
    * <code>.kindred.v1.UpdateResponse update = 7 [json_name = "update"];</code>

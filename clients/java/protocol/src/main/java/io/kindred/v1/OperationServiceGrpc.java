@@ -4,8 +4,8 @@ import static io.grpc.MethodDescriptor.generateFullMethodName;
 
 /**
  * <pre>
- * Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
- * last 100 of them.
+ * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+ * until it stops.
  * </pre>
  */
 @io.grpc.stub.annotations.GrpcGenerated
@@ -263,16 +263,17 @@ public final class OperationServiceGrpc {
 
   /**
    * <pre>
-   * Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
-   * last 100 of them.
+   * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+   * until it stops.
    * </pre>
    */
   public interface AsyncService {
 
     /**
      * <pre>
-     * Compares all that the answering node holds with the other replicas, and repairs what differs. One at a time, dry runs
-     * included; a second one: FAILED_PRECONDITION and OPERATION_RUNNING. Every node of a cluster repairs what it holds: `kindred repair` asks all of them.
+     * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
+     * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
+     * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     default void startRepair(io.kindred.v1.StartRepairRequest request,
@@ -282,8 +283,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Deletes all keys of a range. Each is deleted as it was read, so what is written meanwhile stays. One at a time on a node, dry runs included; a
-     * second one: FAILED_PRECONDITION and OPERATION_RUNNING.
+     * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
+     * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
+     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     default void startDelete(io.kindred.v1.StartDeleteRequest request,
@@ -293,7 +295,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows one operation.
+     * Returns one operation.
      * </pre>
      */
     default void getOperation(io.kindred.v1.GetOperationRequest request,
@@ -303,7 +305,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows the operations that the node remembers, newest first.
+     * Returns the operations that the node remembers, newest first.
      * </pre>
      */
     default void listOperations(io.kindred.v1.ListOperationsRequest request,
@@ -313,7 +315,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Stops an operation. What it has done stays done.
+     * Cancels an operation. Work that the operation has already done is not undone.
      * </pre>
      */
     default void cancelOperation(io.kindred.v1.CancelOperationRequest request,
@@ -323,7 +325,8 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows an operation now, whenever it has come further, and when it ends; then the stream ends.
+     * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
+     * the operation.
      * </pre>
      */
     default void watchOperation(io.kindred.v1.WatchOperationRequest request,
@@ -335,8 +338,8 @@ public final class OperationServiceGrpc {
   /**
    * Base class for the server implementation of the service OperationService.
    * <pre>
-   * Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
-   * last 100 of them.
+   * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+   * until it stops.
    * </pre>
    */
   public static abstract class OperationServiceImplBase
@@ -350,8 +353,8 @@ public final class OperationServiceGrpc {
   /**
    * A stub to allow clients to do asynchronous rpc calls to service OperationService.
    * <pre>
-   * Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
-   * last 100 of them.
+   * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+   * until it stops.
    * </pre>
    */
   public static final class OperationServiceStub
@@ -369,8 +372,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Compares all that the answering node holds with the other replicas, and repairs what differs. One at a time, dry runs
-     * included; a second one: FAILED_PRECONDITION and OPERATION_RUNNING. Every node of a cluster repairs what it holds: `kindred repair` asks all of them.
+     * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
+     * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
+     * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     public void startRepair(io.kindred.v1.StartRepairRequest request,
@@ -381,8 +385,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Deletes all keys of a range. Each is deleted as it was read, so what is written meanwhile stays. One at a time on a node, dry runs included; a
-     * second one: FAILED_PRECONDITION and OPERATION_RUNNING.
+     * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
+     * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
+     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     public void startDelete(io.kindred.v1.StartDeleteRequest request,
@@ -393,7 +398,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows one operation.
+     * Returns one operation.
      * </pre>
      */
     public void getOperation(io.kindred.v1.GetOperationRequest request,
@@ -404,7 +409,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows the operations that the node remembers, newest first.
+     * Returns the operations that the node remembers, newest first.
      * </pre>
      */
     public void listOperations(io.kindred.v1.ListOperationsRequest request,
@@ -415,7 +420,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Stops an operation. What it has done stays done.
+     * Cancels an operation. Work that the operation has already done is not undone.
      * </pre>
      */
     public void cancelOperation(io.kindred.v1.CancelOperationRequest request,
@@ -426,7 +431,8 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows an operation now, whenever it has come further, and when it ends; then the stream ends.
+     * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
+     * the operation.
      * </pre>
      */
     public void watchOperation(io.kindred.v1.WatchOperationRequest request,
@@ -439,8 +445,8 @@ public final class OperationServiceGrpc {
   /**
    * A stub to allow clients to do synchronous rpc calls to service OperationService.
    * <pre>
-   * Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
-   * last 100 of them.
+   * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+   * until it stops.
    * </pre>
    */
   public static final class OperationServiceBlockingV2Stub
@@ -458,8 +464,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Compares all that the answering node holds with the other replicas, and repairs what differs. One at a time, dry runs
-     * included; a second one: FAILED_PRECONDITION and OPERATION_RUNNING. Every node of a cluster repairs what it holds: `kindred repair` asks all of them.
+     * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
+     * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
+     * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     public io.kindred.v1.StartRepairResponse startRepair(io.kindred.v1.StartRepairRequest request) throws io.grpc.StatusException {
@@ -469,8 +476,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Deletes all keys of a range. Each is deleted as it was read, so what is written meanwhile stays. One at a time on a node, dry runs included; a
-     * second one: FAILED_PRECONDITION and OPERATION_RUNNING.
+     * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
+     * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
+     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     public io.kindred.v1.StartDeleteResponse startDelete(io.kindred.v1.StartDeleteRequest request) throws io.grpc.StatusException {
@@ -480,7 +488,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows one operation.
+     * Returns one operation.
      * </pre>
      */
     public io.kindred.v1.GetOperationResponse getOperation(io.kindred.v1.GetOperationRequest request) throws io.grpc.StatusException {
@@ -490,7 +498,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows the operations that the node remembers, newest first.
+     * Returns the operations that the node remembers, newest first.
      * </pre>
      */
     public io.kindred.v1.ListOperationsResponse listOperations(io.kindred.v1.ListOperationsRequest request) throws io.grpc.StatusException {
@@ -500,7 +508,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Stops an operation. What it has done stays done.
+     * Cancels an operation. Work that the operation has already done is not undone.
      * </pre>
      */
     public io.kindred.v1.CancelOperationResponse cancelOperation(io.kindred.v1.CancelOperationRequest request) throws io.grpc.StatusException {
@@ -510,7 +518,8 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows an operation now, whenever it has come further, and when it ends; then the stream ends.
+     * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
+     * the operation.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -524,8 +533,8 @@ public final class OperationServiceGrpc {
   /**
    * A stub to allow clients to do limited synchronous rpc calls to service OperationService.
    * <pre>
-   * Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
-   * last 100 of them.
+   * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+   * until it stops.
    * </pre>
    */
   public static final class OperationServiceBlockingStub
@@ -543,8 +552,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Compares all that the answering node holds with the other replicas, and repairs what differs. One at a time, dry runs
-     * included; a second one: FAILED_PRECONDITION and OPERATION_RUNNING. Every node of a cluster repairs what it holds: `kindred repair` asks all of them.
+     * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
+     * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
+     * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     public io.kindred.v1.StartRepairResponse startRepair(io.kindred.v1.StartRepairRequest request) {
@@ -554,8 +564,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Deletes all keys of a range. Each is deleted as it was read, so what is written meanwhile stays. One at a time on a node, dry runs included; a
-     * second one: FAILED_PRECONDITION and OPERATION_RUNNING.
+     * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
+     * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
+     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     public io.kindred.v1.StartDeleteResponse startDelete(io.kindred.v1.StartDeleteRequest request) {
@@ -565,7 +576,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows one operation.
+     * Returns one operation.
      * </pre>
      */
     public io.kindred.v1.GetOperationResponse getOperation(io.kindred.v1.GetOperationRequest request) {
@@ -575,7 +586,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows the operations that the node remembers, newest first.
+     * Returns the operations that the node remembers, newest first.
      * </pre>
      */
     public io.kindred.v1.ListOperationsResponse listOperations(io.kindred.v1.ListOperationsRequest request) {
@@ -585,7 +596,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Stops an operation. What it has done stays done.
+     * Cancels an operation. Work that the operation has already done is not undone.
      * </pre>
      */
     public io.kindred.v1.CancelOperationResponse cancelOperation(io.kindred.v1.CancelOperationRequest request) {
@@ -595,7 +606,8 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows an operation now, whenever it has come further, and when it ends; then the stream ends.
+     * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
+     * the operation.
      * </pre>
      */
     public java.util.Iterator<io.kindred.v1.WatchOperationResponse> watchOperation(
@@ -608,8 +620,8 @@ public final class OperationServiceGrpc {
   /**
    * A stub to allow clients to do ListenableFuture-style rpc calls to service OperationService.
    * <pre>
-   * Starts, shows and stops long-running work on the answering node. Operations are remembered until the node stops, the
-   * last 100 of them.
+   * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
+   * until it stops.
    * </pre>
    */
   public static final class OperationServiceFutureStub
@@ -627,8 +639,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Compares all that the answering node holds with the other replicas, and repairs what differs. One at a time, dry runs
-     * included; a second one: FAILED_PRECONDITION and OPERATION_RUNNING. Every node of a cluster repairs what it holds: `kindred repair` asks all of them.
+     * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
+     * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
+     * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.StartRepairResponse> startRepair(
@@ -639,8 +652,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Deletes all keys of a range. Each is deleted as it was read, so what is written meanwhile stays. One at a time on a node, dry runs included; a
-     * second one: FAILED_PRECONDITION and OPERATION_RUNNING.
+     * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
+     * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
+     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.StartDeleteResponse> startDelete(
@@ -651,7 +665,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows one operation.
+     * Returns one operation.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.GetOperationResponse> getOperation(
@@ -662,7 +676,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Shows the operations that the node remembers, newest first.
+     * Returns the operations that the node remembers, newest first.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.ListOperationsResponse> listOperations(
@@ -673,7 +687,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Stops an operation. What it has done stays done.
+     * Cancels an operation. Work that the operation has already done is not undone.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.CancelOperationResponse> cancelOperation(

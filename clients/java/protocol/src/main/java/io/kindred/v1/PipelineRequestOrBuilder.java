@@ -12,8 +12,8 @@ public interface PipelineRequestOrBuilder extends
 
   /**
    * <pre>
-   * As many as are ready: up to 1,000, the message at most 4 MiB. The server may answer in other
-   * groups.
+   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
+   * differently.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -22,8 +22,8 @@ public interface PipelineRequestOrBuilder extends
       getOperationsList();
   /**
    * <pre>
-   * As many as are ready: up to 1,000, the message at most 4 MiB. The server may answer in other
-   * groups.
+   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
+   * differently.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -31,8 +31,8 @@ public interface PipelineRequestOrBuilder extends
   io.kindred.v1.Operation getOperations(int index);
   /**
    * <pre>
-   * As many as are ready: up to 1,000, the message at most 4 MiB. The server may answer in other
-   * groups.
+   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
+   * differently.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -40,8 +40,8 @@ public interface PipelineRequestOrBuilder extends
   int getOperationsCount();
   /**
    * <pre>
-   * As many as are ready: up to 1,000, the message at most 4 MiB. The server may answer in other
-   * groups.
+   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
+   * differently.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -50,8 +50,8 @@ public interface PipelineRequestOrBuilder extends
       getOperationsOrBuilderList();
   /**
    * <pre>
-   * As many as are ready: up to 1,000, the message at most 4 MiB. The server may answer in other
-   * groups.
+   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
+   * differently.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Some results of a pipeline.
+ * A group of results from a pipeline.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.PipelineResponse}
@@ -58,7 +58,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.OperationResult> results_;
   /**
    * <pre>
-   * The results that are ready, in any order; one for each operation.
+   * The results that are ready, in any order. Each operation produces one result.
    * </pre>
    *
    * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -69,7 +69,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The results that are ready, in any order; one for each operation.
+   * The results that are ready, in any order. Each operation produces one result.
    * </pre>
    *
    * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -81,7 +81,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The results that are ready, in any order; one for each operation.
+   * The results that are ready, in any order. Each operation produces one result.
    * </pre>
    *
    * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -92,7 +92,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The results that are ready, in any order; one for each operation.
+   * The results that are ready, in any order. Each operation produces one result.
    * </pre>
    *
    * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -103,7 +103,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The results that are ready, in any order; one for each operation.
+   * The results that are ready, in any order. Each operation produces one result.
    * </pre>
    *
    * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -284,7 +284,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Some results of a pipeline.
+   * A group of results from a pipeline.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.PipelineResponse}
@@ -481,7 +481,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -495,7 +495,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -509,7 +509,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -523,7 +523,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -542,7 +542,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -560,7 +560,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -578,7 +578,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -597,7 +597,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -615,7 +615,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -633,7 +633,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -652,7 +652,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -669,7 +669,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -686,7 +686,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -697,7 +697,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -711,7 +711,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -726,7 +726,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -737,7 +737,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -749,7 +749,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The results that are ready, in any order; one for each operation.
+     * The results that are ready, in any order. Each operation produces one result.
      * </pre>
      *
      * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>

@@ -12,7 +12,7 @@ public interface PipelineResponseOrBuilder extends
 
   /**
    * <pre>
-   * The results that are ready, in any order; one for each operation.
+   * The results that are ready, in any order. Each operation produces one result.
    * </pre>
    *
    * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -21,7 +21,7 @@ public interface PipelineResponseOrBuilder extends
       getResultsList();
   /**
    * <pre>
-   * The results that are ready, in any order; one for each operation.
+   * The results that are ready, in any order. Each operation produces one result.
    * </pre>
    *
    * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -29,7 +29,7 @@ public interface PipelineResponseOrBuilder extends
   io.kindred.v1.OperationResult getResults(int index);
   /**
    * <pre>
-   * The results that are ready, in any order; one for each operation.
+   * The results that are ready, in any order. Each operation produces one result.
    * </pre>
    *
    * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -37,7 +37,7 @@ public interface PipelineResponseOrBuilder extends
   int getResultsCount();
   /**
    * <pre>
-   * The results that are ready, in any order; one for each operation.
+   * The results that are ready, in any order. Each operation produces one result.
    * </pre>
    *
    * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>
@@ -46,7 +46,7 @@ public interface PipelineResponseOrBuilder extends
       getResultsOrBuilderList();
   /**
    * <pre>
-   * The results that are ready, in any order; one for each operation.
+   * The results that are ready, in any order. Each operation produces one result.
    * </pre>
    *
    * <code>repeated .kindred.v1.OperationResult results = 1 [json_name = "results"];</code>

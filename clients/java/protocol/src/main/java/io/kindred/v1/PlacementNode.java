@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * One node that may be a home.
+ * One node in a placement table.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.PlacementNode}
@@ -59,7 +59,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object id_ = "";
   /**
    * <pre>
-   * Its name in the configuration.
+   * The ID of the node from its configuration.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -80,7 +80,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Its name in the configuration.
+   * The ID of the node from its configuration.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -106,7 +106,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object address_ = "";
   /**
    * <pre>
-   * Where clients reach it (gRPC): "host:port".
+   * The gRPC address for clients, as `host:port`.
    * </pre>
    *
    * <code>string address = 2 [json_name = "address"];</code>
@@ -127,7 +127,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Where clients reach it (gRPC): "host:port".
+   * The gRPC address for clients, as `host:port`.
    * </pre>
    *
    * <code>string address = 2 [json_name = "address"];</code>
@@ -320,7 +320,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One node that may be a home.
+   * One node in a placement table.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.PlacementNode}
@@ -475,7 +475,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object id_ = "";
     /**
      * <pre>
-     * Its name in the configuration.
+     * The ID of the node from its configuration.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -495,7 +495,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its name in the configuration.
+     * The ID of the node from its configuration.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -516,7 +516,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its name in the configuration.
+     * The ID of the node from its configuration.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -533,7 +533,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its name in the configuration.
+     * The ID of the node from its configuration.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -547,7 +547,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its name in the configuration.
+     * The ID of the node from its configuration.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -567,7 +567,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object address_ = "";
     /**
      * <pre>
-     * Where clients reach it (gRPC): "host:port".
+     * The gRPC address for clients, as `host:port`.
      * </pre>
      *
      * <code>string address = 2 [json_name = "address"];</code>
@@ -587,7 +587,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where clients reach it (gRPC): "host:port".
+     * The gRPC address for clients, as `host:port`.
      * </pre>
      *
      * <code>string address = 2 [json_name = "address"];</code>
@@ -608,7 +608,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where clients reach it (gRPC): "host:port".
+     * The gRPC address for clients, as `host:port`.
      * </pre>
      *
      * <code>string address = 2 [json_name = "address"];</code>
@@ -625,7 +625,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where clients reach it (gRPC): "host:port".
+     * The gRPC address for clients, as `host:port`.
      * </pre>
      *
      * <code>string address = 2 [json_name = "address"];</code>
@@ -639,7 +639,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where clients reach it (gRPC): "host:port".
+     * The gRPC address for clients, as `host:port`.
      * </pre>
      *
      * <code>string address = 2 [json_name = "address"];</code>

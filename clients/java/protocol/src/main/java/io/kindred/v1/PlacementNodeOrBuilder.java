@@ -12,7 +12,7 @@ public interface PlacementNodeOrBuilder extends
 
   /**
    * <pre>
-   * Its name in the configuration.
+   * The ID of the node from its configuration.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -21,7 +21,7 @@ public interface PlacementNodeOrBuilder extends
   java.lang.String getId();
   /**
    * <pre>
-   * Its name in the configuration.
+   * The ID of the node from its configuration.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -32,7 +32,7 @@ public interface PlacementNodeOrBuilder extends
 
   /**
    * <pre>
-   * Where clients reach it (gRPC): "host:port".
+   * The gRPC address for clients, as `host:port`.
    * </pre>
    *
    * <code>string address = 2 [json_name = "address"];</code>
@@ -41,7 +41,7 @@ public interface PlacementNodeOrBuilder extends
   java.lang.String getAddress();
   /**
    * <pre>
-   * Where clients reach it (gRPC): "host:port".
+   * The gRPC address for clients, as `host:port`.
    * </pre>
    *
    * <code>string address = 2 [json_name = "address"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks to store one value.
+ * A request to store one value.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.PutRequest}
@@ -143,7 +143,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Key key_;
   /**
    * <pre>
-   * Which key. Required.
+   * The key to write. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -155,7 +155,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which key. Required.
+   * The key to write. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -167,7 +167,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which key. Required.
+   * The key to write. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -181,7 +181,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Value value_;
   /**
    * <pre>
-   * What to store. Required; an empty Value stores zero bytes.
+   * The value to store. Required. An empty `Value` stores zero bytes.
    * </pre>
    *
    * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -193,7 +193,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What to store. Required; an empty Value stores zero bytes.
+   * The value to store. Required. An empty `Value` stores zero bytes.
    * </pre>
    *
    * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -205,7 +205,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What to store. Required; an empty Value stores zero bytes.
+   * The value to store. Required. An empty `Value` stores zero bytes.
    * </pre>
    *
    * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -218,8 +218,9 @@ private static final long serialVersionUID = 0L;
   public static final int CONTEXT_FIELD_NUMBER = 3;
   /**
    * <pre>
-   * A context of this key from an earlier answer: supersede exactly what it covers. At most 4 KiB;
-   * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
+   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -231,8 +232,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A context of this key from an earlier answer: supersede exactly what it covers. At most 4 KiB;
-   * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
+   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -249,7 +251,7 @@ private static final long serialVersionUID = 0L;
   public static final int BLIND_FIELD_NUMBER = 4;
   /**
    * <pre>
-   * No context: what to do with what is stored.
+   * How a write without a context treats the stored versions.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite blind = 4 [json_name = "blind"];</code>
@@ -260,7 +262,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * No context: what to do with what is stored.
+   * How a write without a context treats the stored versions.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite blind = 4 [json_name = "blind"];</code>
@@ -274,7 +276,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * No context: what to do with what is stored.
+   * How a write without a context treats the stored versions.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite blind = 4 [json_name = "blind"];</code>
@@ -293,7 +295,8 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Condition condition_;
   /**
    * <pre>
-   * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+   * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+   * combined with a context or `BLIND_WRITE_REJECT`.
    * </pre>
    *
    * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -305,7 +308,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+   * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+   * combined with a context or `BLIND_WRITE_REJECT`.
    * </pre>
    *
    * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -317,7 +321,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+   * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+   * combined with a context or `BLIND_WRITE_REJECT`.
    * </pre>
    *
    * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -330,7 +335,8 @@ private static final long serialVersionUID = 0L;
   public static final int TTL_FIELD_NUMBER = 6;
   /**
    * <pre>
-   * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+   * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+   * than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -342,7 +348,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+   * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+   * than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -357,7 +364,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+   * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+   * than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -373,8 +381,8 @@ private static final long serialVersionUID = 0L;
   public static final int EXPIRE_TIME_FIELD_NUMBER = 7;
   /**
    * <pre>
-   * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-   * once.
+   * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+   * immediately reads as absent.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -386,8 +394,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-   * once.
+   * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+   * immediately reads as absent.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -402,8 +410,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-   * once.
+   * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+   * immediately reads as absent.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -419,8 +427,9 @@ private static final long serialVersionUID = 0L;
   public static final int KEEP_EXPIRY_FIELD_NUMBER = 8;
   /**
    * <pre>
-   * When the stored value expires that this write supersedes; of several, the latest; never, if one
-   * of them never does or nothing is superseded. Must be true when set.
+   * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
+   * time applies. The new version never expires if one of those values never expires, or if the write replaces
+   * nothing. Must be true if set.
    * </pre>
    *
    * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -432,8 +441,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * When the stored value expires that this write supersedes; of several, the latest; never, if one
-   * of them never does or nothing is superseded. Must be true when set.
+   * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
+   * time applies. The new version never expires if one of those values never expires, or if the write replaces
+   * nothing. Must be true if set.
    * </pre>
    *
    * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -451,7 +461,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteOptions options_;
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -463,7 +473,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -475,7 +485,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -489,7 +499,8 @@ private static final long serialVersionUID = 0L;
   private boolean returnCurrent_ = false;
   /**
    * <pre>
-   * With a condition that is false: answer the value that is there, too. Default: false, only its revision and context.
+   * Whether to return the current value when the condition is false. Default: false, which returns only the current
+   * revision and context.
    * </pre>
    *
    * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>
@@ -501,7 +512,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * With a condition that is false: answer the value that is there, too. Default: false, only its revision and context.
+   * Whether to return the current value when the condition is false. Default: false, which returns only the current
+   * revision and context.
    * </pre>
    *
    * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>
@@ -843,7 +855,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks to store one value.
+   * A request to store one value.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.PutRequest}
@@ -1196,7 +1208,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Key, io.kindred.v1.Key.Builder, io.kindred.v1.KeyOrBuilder> keyBuilder_;
     /**
      * <pre>
-     * Which key. Required.
+     * The key to write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -1207,7 +1219,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -1222,7 +1234,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -1240,7 +1252,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -1258,7 +1270,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -1283,7 +1295,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -1300,7 +1312,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -1312,7 +1324,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -1327,7 +1339,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to write. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -1351,7 +1363,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Value, io.kindred.v1.Value.Builder, io.kindred.v1.ValueOrBuilder> valueBuilder_;
     /**
      * <pre>
-     * What to store. Required; an empty Value stores zero bytes.
+     * The value to store. Required. An empty `Value` stores zero bytes.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -1362,7 +1374,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to store. Required; an empty Value stores zero bytes.
+     * The value to store. Required. An empty `Value` stores zero bytes.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -1377,7 +1389,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to store. Required; an empty Value stores zero bytes.
+     * The value to store. Required. An empty `Value` stores zero bytes.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -1395,7 +1407,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to store. Required; an empty Value stores zero bytes.
+     * The value to store. Required. An empty `Value` stores zero bytes.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -1413,7 +1425,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to store. Required; an empty Value stores zero bytes.
+     * The value to store. Required. An empty `Value` stores zero bytes.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -1438,7 +1450,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to store. Required; an empty Value stores zero bytes.
+     * The value to store. Required. An empty `Value` stores zero bytes.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -1455,7 +1467,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to store. Required; an empty Value stores zero bytes.
+     * The value to store. Required. An empty `Value` stores zero bytes.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -1467,7 +1479,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to store. Required; an empty Value stores zero bytes.
+     * The value to store. Required. An empty `Value` stores zero bytes.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -1482,7 +1494,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to store. Required; an empty Value stores zero bytes.
+     * The value to store. Required. An empty `Value` stores zero bytes.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -1503,8 +1515,9 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * A context of this key from an earlier answer: supersede exactly what it covers. At most 4 KiB;
-     * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
+     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1515,8 +1528,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context of this key from an earlier answer: supersede exactly what it covers. At most 4 KiB;
-     * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
+     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1530,8 +1544,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context of this key from an earlier answer: supersede exactly what it covers. At most 4 KiB;
-     * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
+     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1547,8 +1562,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context of this key from an earlier answer: supersede exactly what it covers. At most 4 KiB;
-     * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
+     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1565,7 +1581,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * No context: what to do with what is stored.
+     * How a write without a context treats the stored versions.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite blind = 4 [json_name = "blind"];</code>
@@ -1577,7 +1593,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * No context: what to do with what is stored.
+     * How a write without a context treats the stored versions.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite blind = 4 [json_name = "blind"];</code>
@@ -1592,7 +1608,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * No context: what to do with what is stored.
+     * How a write without a context treats the stored versions.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite blind = 4 [json_name = "blind"];</code>
@@ -1607,7 +1623,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * No context: what to do with what is stored.
+     * How a write without a context treats the stored versions.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite blind = 4 [json_name = "blind"];</code>
@@ -1624,7 +1640,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * No context: what to do with what is stored.
+     * How a write without a context treats the stored versions.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite blind = 4 [json_name = "blind"];</code>
@@ -1641,7 +1657,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * No context: what to do with what is stored.
+     * How a write without a context treats the stored versions.
      * </pre>
      *
      * <code>.kindred.v1.BlindWrite blind = 4 [json_name = "blind"];</code>
@@ -1661,7 +1677,8 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Condition, io.kindred.v1.Condition.Builder, io.kindred.v1.ConditionOrBuilder> conditionBuilder_;
     /**
      * <pre>
-     * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+     * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+     * combined with a context or `BLIND_WRITE_REJECT`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -1672,7 +1689,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+     * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+     * combined with a context or `BLIND_WRITE_REJECT`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -1687,7 +1705,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+     * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+     * combined with a context or `BLIND_WRITE_REJECT`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -1705,7 +1724,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+     * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+     * combined with a context or `BLIND_WRITE_REJECT`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -1723,7 +1743,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+     * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+     * combined with a context or `BLIND_WRITE_REJECT`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -1748,7 +1769,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+     * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+     * combined with a context or `BLIND_WRITE_REJECT`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -1765,7 +1787,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+     * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+     * combined with a context or `BLIND_WRITE_REJECT`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -1777,7 +1800,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+     * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+     * combined with a context or `BLIND_WRITE_REJECT`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -1792,7 +1816,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+     * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+     * combined with a context or `BLIND_WRITE_REJECT`.
      * </pre>
      *
      * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -1815,7 +1840,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> ttlBuilder_;
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1827,7 +1853,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1849,7 +1876,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1867,7 +1895,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1885,7 +1914,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1912,7 +1942,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1935,7 +1966,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1945,7 +1977,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1963,7 +1996,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1991,8 +2025,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Timestamp, com.google.protobuf.Timestamp.Builder, com.google.protobuf.TimestampOrBuilder> expireTimeBuilder_;
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -2004,8 +2038,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -2027,8 +2061,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -2046,8 +2080,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -2065,8 +2099,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -2093,8 +2127,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -2117,8 +2151,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -2128,8 +2162,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -2147,8 +2181,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -2174,8 +2208,9 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * When the stored value expires that this write supersedes; of several, the latest; never, if one
-     * of them never does or nothing is superseded. Must be true when set.
+     * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
+     * time applies. The new version never expires if one of those values never expires, or if the write replaces
+     * nothing. Must be true if set.
      * </pre>
      *
      * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -2186,8 +2221,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the stored value expires that this write supersedes; of several, the latest; never, if one
-     * of them never does or nothing is superseded. Must be true when set.
+     * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
+     * time applies. The new version never expires if one of those values never expires, or if the write replaces
+     * nothing. Must be true if set.
      * </pre>
      *
      * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -2201,8 +2237,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the stored value expires that this write supersedes; of several, the latest; never, if one
-     * of them never does or nothing is superseded. Must be true when set.
+     * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
+     * time applies. The new version never expires if one of those values never expires, or if the write replaces
+     * nothing. Must be true if set.
      * </pre>
      *
      * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -2218,8 +2255,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the stored value expires that this write supersedes; of several, the latest; never, if one
-     * of them never does or nothing is superseded. Must be true when set.
+     * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
+     * time applies. The new version never expires if one of those values never expires, or if the write replaces
+     * nothing. Must be true if set.
      * </pre>
      *
      * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -2239,7 +2277,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteOptions, io.kindred.v1.WriteOptions.Builder, io.kindred.v1.WriteOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -2250,7 +2288,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -2265,7 +2303,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -2283,7 +2321,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -2301,7 +2339,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -2326,7 +2364,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -2343,7 +2381,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -2355,7 +2393,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -2370,7 +2408,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -2392,7 +2430,8 @@ private static final long serialVersionUID = 0L;
     private boolean returnCurrent_ ;
     /**
      * <pre>
-     * With a condition that is false: answer the value that is there, too. Default: false, only its revision and context.
+     * Whether to return the current value when the condition is false. Default: false, which returns only the current
+     * revision and context.
      * </pre>
      *
      * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>
@@ -2404,7 +2443,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With a condition that is false: answer the value that is there, too. Default: false, only its revision and context.
+     * Whether to return the current value when the condition is false. Default: false, which returns only the current
+     * revision and context.
      * </pre>
      *
      * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>
@@ -2416,7 +2456,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With a condition that is false: answer the value that is there, too. Default: false, only its revision and context.
+     * Whether to return the current value when the condition is false. Default: false, which returns only the current
+     * revision and context.
      * </pre>
      *
      * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>
@@ -2432,7 +2473,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With a condition that is false: answer the value that is there, too. Default: false, only its revision and context.
+     * Whether to return the current value when the condition is false. Default: false, which returns only the current
+     * revision and context.
      * </pre>
      *
      * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>

@@ -12,7 +12,7 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * Which key. Required.
+   * The key to write. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -21,7 +21,7 @@ public interface PutRequestOrBuilder extends
   boolean hasKey();
   /**
    * <pre>
-   * Which key. Required.
+   * The key to write. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -30,7 +30,7 @@ public interface PutRequestOrBuilder extends
   io.kindred.v1.Key getKey();
   /**
    * <pre>
-   * Which key. Required.
+   * The key to write. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -39,7 +39,7 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * What to store. Required; an empty Value stores zero bytes.
+   * The value to store. Required. An empty `Value` stores zero bytes.
    * </pre>
    *
    * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -48,7 +48,7 @@ public interface PutRequestOrBuilder extends
   boolean hasValue();
   /**
    * <pre>
-   * What to store. Required; an empty Value stores zero bytes.
+   * The value to store. Required. An empty `Value` stores zero bytes.
    * </pre>
    *
    * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -57,7 +57,7 @@ public interface PutRequestOrBuilder extends
   io.kindred.v1.Value getValue();
   /**
    * <pre>
-   * What to store. Required; an empty Value stores zero bytes.
+   * The value to store. Required. An empty `Value` stores zero bytes.
    * </pre>
    *
    * <code>.kindred.v1.Value value = 2 [json_name = "value"];</code>
@@ -66,8 +66,9 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * A context of this key from an earlier answer: supersede exactly what it covers. At most 4 KiB;
-   * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
+   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -76,8 +77,9 @@ public interface PutRequestOrBuilder extends
   boolean hasContext();
   /**
    * <pre>
-   * A context of this key from an earlier answer: supersede exactly what it covers. At most 4 KiB;
-   * damaged or of another key: INVALID_ARGUMENT + CONTEXT_INVALID. Empty: as if unset.
+   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
+   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
+   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -87,7 +89,7 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * No context: what to do with what is stored.
+   * How a write without a context treats the stored versions.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite blind = 4 [json_name = "blind"];</code>
@@ -96,7 +98,7 @@ public interface PutRequestOrBuilder extends
   boolean hasBlind();
   /**
    * <pre>
-   * No context: what to do with what is stored.
+   * How a write without a context treats the stored versions.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite blind = 4 [json_name = "blind"];</code>
@@ -105,7 +107,7 @@ public interface PutRequestOrBuilder extends
   int getBlindValue();
   /**
    * <pre>
-   * No context: what to do with what is stored.
+   * How a write without a context treats the stored versions.
    * </pre>
    *
    * <code>.kindred.v1.BlindWrite blind = 4 [json_name = "blind"];</code>
@@ -115,7 +117,8 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+   * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+   * combined with a context or `BLIND_WRITE_REJECT`.
    * </pre>
    *
    * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -124,7 +127,8 @@ public interface PutRequestOrBuilder extends
   boolean hasCondition();
   /**
    * <pre>
-   * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+   * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+   * combined with a context or `BLIND_WRITE_REJECT`.
    * </pre>
    *
    * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -133,7 +137,8 @@ public interface PutRequestOrBuilder extends
   io.kindred.v1.Condition getCondition();
   /**
    * <pre>
-   * What must be true for the write to happen. Only in linearizable buckets, and without a context or a REJECT.
+   * A condition that must be true for the write to be applied. It is allowed only in linearizable buckets, and can't be
+   * combined with a context or `BLIND_WRITE_REJECT`.
    * </pre>
    *
    * <code>optional .kindred.v1.Condition condition = 5 [json_name = "condition"];</code>
@@ -142,7 +147,8 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+   * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+   * than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -151,7 +157,8 @@ public interface PutRequestOrBuilder extends
   boolean hasTtl();
   /**
    * <pre>
-   * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+   * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+   * than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -160,7 +167,8 @@ public interface PutRequestOrBuilder extends
   com.google.protobuf.Duration getTtl();
   /**
    * <pre>
-   * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+   * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
+   * than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -169,8 +177,8 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-   * once.
+   * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+   * immediately reads as absent.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -179,8 +187,8 @@ public interface PutRequestOrBuilder extends
   boolean hasExpireTime();
   /**
    * <pre>
-   * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-   * once.
+   * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+   * immediately reads as absent.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -189,8 +197,8 @@ public interface PutRequestOrBuilder extends
   com.google.protobuf.Timestamp getExpireTime();
   /**
    * <pre>
-   * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-   * once.
+   * The time at which the version expires, between 1970 and 100 years from now. If the time is in the past, the key
+   * immediately reads as absent.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 7 [json_name = "expireTime"];</code>
@@ -199,8 +207,9 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * When the stored value expires that this write supersedes; of several, the latest; never, if one
-   * of them never does or nothing is superseded. Must be true when set.
+   * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
+   * time applies. The new version never expires if one of those values never expires, or if the write replaces
+   * nothing. Must be true if set.
    * </pre>
    *
    * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -209,8 +218,9 @@ public interface PutRequestOrBuilder extends
   boolean hasKeepExpiry();
   /**
    * <pre>
-   * When the stored value expires that this write supersedes; of several, the latest; never, if one
-   * of them never does or nothing is superseded. Must be true when set.
+   * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
+   * time applies. The new version never expires if one of those values never expires, or if the write replaces
+   * nothing. Must be true if set.
    * </pre>
    *
    * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -220,7 +230,7 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -229,7 +239,7 @@ public interface PutRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -238,7 +248,7 @@ public interface PutRequestOrBuilder extends
   io.kindred.v1.WriteOptions getOptions();
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 9 [json_name = "options"];</code>
@@ -247,7 +257,8 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * With a condition that is false: answer the value that is there, too. Default: false, only its revision and context.
+   * Whether to return the current value when the condition is false. Default: false, which returns only the current
+   * revision and context.
    * </pre>
    *
    * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>
@@ -256,7 +267,8 @@ public interface PutRequestOrBuilder extends
   boolean hasReturnCurrent();
   /**
    * <pre>
-   * With a condition that is false: answer the value that is there, too. Default: false, only its revision and context.
+   * Whether to return the current value when the condition is false. Default: false, which returns only the current
+   * revision and context.
    * </pre>
    *
    * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>

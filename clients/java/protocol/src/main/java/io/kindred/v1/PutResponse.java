@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The value is stored.
+ * The result of a put.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.PutResponse}
@@ -58,7 +58,8 @@ private static final long serialVersionUID = 0L;
   private boolean applied_ = false;
   /**
    * <pre>
-   * In linearizable buckets: whether the value is stored. False: `condition` is false, and nothing was written. Unset elsewhere.
+   * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
+   * was written.
    * </pre>
    *
    * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -70,7 +71,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * In linearizable buckets: whether the value is stored. False: `condition` is false, and nothing was written. Unset elsewhere.
+   * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
+   * was written.
    * </pre>
    *
    * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -85,8 +87,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Covers this write and what it superseded. Give it to the next Put of this key, or as
-   * ReadOptions.min_context to read this write back at any level. At most 4 KiB. Not applied: covers what is there.
+   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
+   * this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
+   * applied, the context covers the current state.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -101,7 +104,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Dot dot_;
   /**
    * <pre>
-   * The name of the version that this write made.
+   * The dot of the version that this write created.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -113,7 +116,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the version that this write made.
+   * The dot of the version that this write created.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -125,7 +128,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the version that this write made.
+   * The dot of the version that this write created.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -139,7 +142,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.GetResponse current_;
   /**
    * <pre>
-   * What the key holds, if the write was not applied and PutRequest.return_current is set.
+   * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
    * </pre>
    *
    * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -151,7 +154,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What the key holds, if the write was not applied and PutRequest.return_current is set.
+   * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
    * </pre>
    *
    * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -163,7 +166,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What the key holds, if the write was not applied and PutRequest.return_current is set.
+   * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
    * </pre>
    *
    * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -177,7 +180,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteReport report_;
   /**
    * <pre>
-   * How far the write had come.
+   * How far the write had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -189,7 +192,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the write had come.
+   * How far the write had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -201,7 +204,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the write had come.
+   * How far the write had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -215,10 +218,13 @@ private static final long serialVersionUID = 0L;
   private int versionsHeld_ = 0;
   /**
    * <pre>
-   * How many versions a reader of the coordinating replica would have been shown right after this write, deletions
-   * included. 1: this one alone. More: writes raced (or ADD_SIBLING was asked for), so read with `context` as
-   * ReadOptions.min_context, and resolve; other replicas may know of more. 0: not known, because the write was repeated
-   * and has been superseded meanwhile, or because only hints of it are kept so far.
+   * The number of versions, including deletions, that a read of the coordinating replica would have returned right
+   * after this write. Other replicas may have more.
+   *
+   * A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
+   * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
+   * resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
+   * since been replaced, or because the write is stored only as hints so far.
    * </pre>
    *
    * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -233,8 +239,8 @@ private static final long serialVersionUID = 0L;
   private long revision_ = 0L;
   /**
    * <pre>
-   * In linearizable buckets: the revision that this write has given the key, or that the key has, if nothing was written. A lock's fencing
-   * token.
+   * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
+   * linearizable buckets. A lock uses it as its fencing token.
    * </pre>
    *
    * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -246,8 +252,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * In linearizable buckets: the revision that this write has given the key, or that the key has, if nothing was written. A lock's fencing
-   * token.
+   * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
+   * linearizable buckets. A lock uses it as its fencing token.
    * </pre>
    *
    * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -514,7 +520,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The value is stored.
+   * The result of a put.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.PutResponse}
@@ -764,7 +770,8 @@ private static final long serialVersionUID = 0L;
     private boolean applied_ ;
     /**
      * <pre>
-     * In linearizable buckets: whether the value is stored. False: `condition` is false, and nothing was written. Unset elsewhere.
+     * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
+     * was written.
      * </pre>
      *
      * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -776,7 +783,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * In linearizable buckets: whether the value is stored. False: `condition` is false, and nothing was written. Unset elsewhere.
+     * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
+     * was written.
      * </pre>
      *
      * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -788,7 +796,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * In linearizable buckets: whether the value is stored. False: `condition` is false, and nothing was written. Unset elsewhere.
+     * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
+     * was written.
      * </pre>
      *
      * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -804,7 +813,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * In linearizable buckets: whether the value is stored. False: `condition` is false, and nothing was written. Unset elsewhere.
+     * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
+     * was written.
      * </pre>
      *
      * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -820,8 +830,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Covers this write and what it superseded. Give it to the next Put of this key, or as
-     * ReadOptions.min_context to read this write back at any level. At most 4 KiB. Not applied: covers what is there.
+     * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
+     * this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
+     * applied, the context covers the current state.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -833,8 +844,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Covers this write and what it superseded. Give it to the next Put of this key, or as
-     * ReadOptions.min_context to read this write back at any level. At most 4 KiB. Not applied: covers what is there.
+     * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
+     * this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
+     * applied, the context covers the current state.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -850,8 +862,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Covers this write and what it superseded. Give it to the next Put of this key, or as
-     * ReadOptions.min_context to read this write back at any level. At most 4 KiB. Not applied: covers what is there.
+     * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
+     * this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
+     * applied, the context covers the current state.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -869,7 +882,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Dot, io.kindred.v1.Dot.Builder, io.kindred.v1.DotOrBuilder> dotBuilder_;
     /**
      * <pre>
-     * The name of the version that this write made.
+     * The dot of the version that this write created.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -880,7 +893,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that this write made.
+     * The dot of the version that this write created.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -895,7 +908,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that this write made.
+     * The dot of the version that this write created.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -913,7 +926,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that this write made.
+     * The dot of the version that this write created.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -931,7 +944,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that this write made.
+     * The dot of the version that this write created.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -956,7 +969,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that this write made.
+     * The dot of the version that this write created.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -973,7 +986,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that this write made.
+     * The dot of the version that this write created.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -985,7 +998,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that this write made.
+     * The dot of the version that this write created.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -1000,7 +1013,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the version that this write made.
+     * The dot of the version that this write created.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -1024,7 +1037,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.GetResponse, io.kindred.v1.GetResponse.Builder, io.kindred.v1.GetResponseOrBuilder> currentBuilder_;
     /**
      * <pre>
-     * What the key holds, if the write was not applied and PutRequest.return_current is set.
+     * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -1035,7 +1048,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the key holds, if the write was not applied and PutRequest.return_current is set.
+     * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -1050,7 +1063,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the key holds, if the write was not applied and PutRequest.return_current is set.
+     * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -1068,7 +1081,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the key holds, if the write was not applied and PutRequest.return_current is set.
+     * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -1086,7 +1099,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the key holds, if the write was not applied and PutRequest.return_current is set.
+     * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -1111,7 +1124,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the key holds, if the write was not applied and PutRequest.return_current is set.
+     * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -1128,7 +1141,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the key holds, if the write was not applied and PutRequest.return_current is set.
+     * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -1140,7 +1153,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the key holds, if the write was not applied and PutRequest.return_current is set.
+     * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -1155,7 +1168,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the key holds, if the write was not applied and PutRequest.return_current is set.
+     * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
      * </pre>
      *
      * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -1179,7 +1192,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteReport, io.kindred.v1.WriteReport.Builder, io.kindred.v1.WriteReportOrBuilder> reportBuilder_;
     /**
      * <pre>
-     * How far the write had come.
+     * How far the write had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1190,7 +1203,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the write had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1205,7 +1218,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the write had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1223,7 +1236,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the write had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1241,7 +1254,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the write had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1266,7 +1279,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the write had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1283,7 +1296,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the write had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1295,7 +1308,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the write had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1310,7 +1323,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come.
+     * How far the write had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1332,10 +1345,13 @@ private static final long serialVersionUID = 0L;
     private int versionsHeld_ ;
     /**
      * <pre>
-     * How many versions a reader of the coordinating replica would have been shown right after this write, deletions
-     * included. 1: this one alone. More: writes raced (or ADD_SIBLING was asked for), so read with `context` as
-     * ReadOptions.min_context, and resolve; other replicas may know of more. 0: not known, because the write was repeated
-     * and has been superseded meanwhile, or because only hints of it are kept so far.
+     * The number of versions, including deletions, that a read of the coordinating replica would have returned right
+     * after this write. Other replicas may have more.
+     *
+     * A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
+     * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
+     * resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
+     * since been replaced, or because the write is stored only as hints so far.
      * </pre>
      *
      * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -1347,10 +1363,13 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many versions a reader of the coordinating replica would have been shown right after this write, deletions
-     * included. 1: this one alone. More: writes raced (or ADD_SIBLING was asked for), so read with `context` as
-     * ReadOptions.min_context, and resolve; other replicas may know of more. 0: not known, because the write was repeated
-     * and has been superseded meanwhile, or because only hints of it are kept so far.
+     * The number of versions, including deletions, that a read of the coordinating replica would have returned right
+     * after this write. Other replicas may have more.
+     *
+     * A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
+     * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
+     * resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
+     * since been replaced, or because the write is stored only as hints so far.
      * </pre>
      *
      * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -1366,10 +1385,13 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many versions a reader of the coordinating replica would have been shown right after this write, deletions
-     * included. 1: this one alone. More: writes raced (or ADD_SIBLING was asked for), so read with `context` as
-     * ReadOptions.min_context, and resolve; other replicas may know of more. 0: not known, because the write was repeated
-     * and has been superseded meanwhile, or because only hints of it are kept so far.
+     * The number of versions, including deletions, that a read of the coordinating replica would have returned right
+     * after this write. Other replicas may have more.
+     *
+     * A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
+     * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
+     * resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
+     * since been replaced, or because the write is stored only as hints so far.
      * </pre>
      *
      * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -1385,8 +1407,8 @@ private static final long serialVersionUID = 0L;
     private long revision_ ;
     /**
      * <pre>
-     * In linearizable buckets: the revision that this write has given the key, or that the key has, if nothing was written. A lock's fencing
-     * token.
+     * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
+     * linearizable buckets. A lock uses it as its fencing token.
      * </pre>
      *
      * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -1398,8 +1420,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * In linearizable buckets: the revision that this write has given the key, or that the key has, if nothing was written. A lock's fencing
-     * token.
+     * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
+     * linearizable buckets. A lock uses it as its fencing token.
      * </pre>
      *
      * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -1411,8 +1433,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * In linearizable buckets: the revision that this write has given the key, or that the key has, if nothing was written. A lock's fencing
-     * token.
+     * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
+     * linearizable buckets. A lock uses it as its fencing token.
      * </pre>
      *
      * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -1428,8 +1450,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * In linearizable buckets: the revision that this write has given the key, or that the key has, if nothing was written. A lock's fencing
-     * token.
+     * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
+     * linearizable buckets. A lock uses it as its fencing token.
      * </pre>
      *
      * <code>optional uint64 revision = 7 [json_name = "revision"];</code>

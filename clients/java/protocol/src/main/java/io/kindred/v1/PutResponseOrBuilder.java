@@ -12,7 +12,8 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * In linearizable buckets: whether the value is stored. False: `condition` is false, and nothing was written. Unset elsewhere.
+   * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
+   * was written.
    * </pre>
    *
    * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -21,7 +22,8 @@ public interface PutResponseOrBuilder extends
   boolean hasApplied();
   /**
    * <pre>
-   * In linearizable buckets: whether the value is stored. False: `condition` is false, and nothing was written. Unset elsewhere.
+   * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
+   * was written.
    * </pre>
    *
    * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -31,8 +33,9 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * Covers this write and what it superseded. Give it to the next Put of this key, or as
-   * ReadOptions.min_context to read this write back at any level. At most 4 KiB. Not applied: covers what is there.
+   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
+   * this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
+   * applied, the context covers the current state.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -42,7 +45,7 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * The name of the version that this write made.
+   * The dot of the version that this write created.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -51,7 +54,7 @@ public interface PutResponseOrBuilder extends
   boolean hasDot();
   /**
    * <pre>
-   * The name of the version that this write made.
+   * The dot of the version that this write created.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -60,7 +63,7 @@ public interface PutResponseOrBuilder extends
   io.kindred.v1.Dot getDot();
   /**
    * <pre>
-   * The name of the version that this write made.
+   * The dot of the version that this write created.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -69,7 +72,7 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * What the key holds, if the write was not applied and PutRequest.return_current is set.
+   * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
    * </pre>
    *
    * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -78,7 +81,7 @@ public interface PutResponseOrBuilder extends
   boolean hasCurrent();
   /**
    * <pre>
-   * What the key holds, if the write was not applied and PutRequest.return_current is set.
+   * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
    * </pre>
    *
    * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -87,7 +90,7 @@ public interface PutResponseOrBuilder extends
   io.kindred.v1.GetResponse getCurrent();
   /**
    * <pre>
-   * What the key holds, if the write was not applied and PutRequest.return_current is set.
+   * The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
    * </pre>
    *
    * <code>optional .kindred.v1.GetResponse current = 4 [json_name = "current"];</code>
@@ -96,7 +99,7 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * How far the write had come.
+   * How far the write had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -105,7 +108,7 @@ public interface PutResponseOrBuilder extends
   boolean hasReport();
   /**
    * <pre>
-   * How far the write had come.
+   * How far the write had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -114,7 +117,7 @@ public interface PutResponseOrBuilder extends
   io.kindred.v1.WriteReport getReport();
   /**
    * <pre>
-   * How far the write had come.
+   * How far the write had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -123,10 +126,13 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * How many versions a reader of the coordinating replica would have been shown right after this write, deletions
-   * included. 1: this one alone. More: writes raced (or ADD_SIBLING was asked for), so read with `context` as
-   * ReadOptions.min_context, and resolve; other replicas may know of more. 0: not known, because the write was repeated
-   * and has been superseded meanwhile, or because only hints of it are kept so far.
+   * The number of versions, including deletions, that a read of the coordinating replica would have returned right
+   * after this write. Other replicas may have more.
+   *
+   * A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
+   * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
+   * resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
+   * since been replaced, or because the write is stored only as hints so far.
    * </pre>
    *
    * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -136,8 +142,8 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * In linearizable buckets: the revision that this write has given the key, or that the key has, if nothing was written. A lock's fencing
-   * token.
+   * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
+   * linearizable buckets. A lock uses it as its fencing token.
    * </pre>
    *
    * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -146,8 +152,8 @@ public interface PutResponseOrBuilder extends
   boolean hasRevision();
   /**
    * <pre>
-   * In linearizable buckets: the revision that this write has given the key, or that the key has, if nothing was written. A lock's fencing
-   * token.
+   * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
+   * linearizable buckets. A lock uses it as its fencing token.
    * </pre>
    *
    * <code>optional uint64 revision = 7 [json_name = "revision"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * How a read is carried out. Every field may be left out; unset means the defaults of the bucket.
+ * Options for a read. All fields are optional, and unset fields use the bucket's defaults.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ReadOptions}
@@ -100,7 +100,7 @@ private static final long serialVersionUID = 0L;
   public static final int CONSISTENCY_FIELD_NUMBER = 1;
   /**
    * <pre>
-   * A named level. UNSPECIFIED: Bucket.default_read.
+   * A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -111,7 +111,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A named level. UNSPECIFIED: Bucket.default_read.
+   * A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -125,7 +125,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A named level. UNSPECIFIED: Bucket.default_read.
+   * A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -143,7 +143,8 @@ private static final long serialVersionUID = 0L;
   public static final int REPLICAS_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * An explicit number R of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+   * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+   * (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -155,7 +156,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * An explicit number R of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+   * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+   * (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -173,10 +175,10 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString minContext_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context of this key from an earlier answer (at most 4 KiB): the answer must causally include
-   * it. This gives read-your-writes and monotonic reads at any level, without clocks. The server
-   * asks more replicas until it holds that state, or fails with UNAVAILABLE + CONTEXT_NOT_REACHED;
-   * it never answers an older state. Default: empty, no such demand.
+   * A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
+   * covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
+   * The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
+   * never returns an older state. Default: empty, which sets no requirement.
    * </pre>
    *
    * <code>bytes min_context = 3 [json_name = "minContext"];</code>
@@ -191,7 +193,7 @@ private static final long serialVersionUID = 0L;
   private int onConflict_ = 0;
   /**
    * <pre>
-   * What to do when the key holds several versions. Default: RETURN_ALL.
+   * What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`.
    * </pre>
    *
    * <code>.kindred.v1.ConflictMode on_conflict = 4 [json_name = "onConflict"];</code>
@@ -202,7 +204,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What to do when the key holds several versions. Default: RETURN_ALL.
+   * What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`.
    * </pre>
    *
    * <code>.kindred.v1.ConflictMode on_conflict = 4 [json_name = "onConflict"];</code>
@@ -217,7 +219,7 @@ private static final long serialVersionUID = 0L;
   private boolean omitData_ = false;
   /**
    * <pre>
-   * Leave Value.data out of the answer: only versions, context and report. Default: false.
+   * Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false.
    * </pre>
    *
    * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -243,9 +245,9 @@ private static final long serialVersionUID = 0L;
           };
   /**
    * <pre>
-   * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-   * time; at most 9, none stronger than the one before. The level that was used is in
-   * ReadReport.achieved. Default: empty, never weaken.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which never weakens the level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -258,9 +260,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-   * time; at most 9, none stronger than the one before. The level that was used is in
-   * ReadReport.achieved. Default: empty, never weaken.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which never weakens the level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -272,9 +274,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-   * time; at most 9, none stronger than the one before. The level that was used is in
-   * ReadReport.achieved. Default: empty, never weaken.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which never weakens the level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -287,9 +289,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-   * time; at most 9, none stronger than the one before. The level that was used is in
-   * ReadReport.achieved. Default: empty, never weaken.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which never weakens the level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -302,9 +304,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-   * time; at most 9, none stronger than the one before. The level that was used is in
-   * ReadReport.achieved. Default: empty, never weaken.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which never weakens the level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -568,7 +570,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How a read is carried out. Every field may be left out; unset means the defaults of the bucket.
+   * Options for a read. All fields are optional, and unset fields use the bucket's defaults.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ReadOptions}
@@ -809,7 +811,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * A named level. UNSPECIFIED: Bucket.default_read.
+     * A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -821,7 +823,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A named level. UNSPECIFIED: Bucket.default_read.
+     * A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -836,7 +838,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A named level. UNSPECIFIED: Bucket.default_read.
+     * A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -851,7 +853,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A named level. UNSPECIFIED: Bucket.default_read.
+     * A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -868,7 +870,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A named level. UNSPECIFIED: Bucket.default_read.
+     * A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -885,7 +887,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A named level. UNSPECIFIED: Bucket.default_read.
+     * A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -902,7 +904,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * An explicit number R of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+     * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+     * (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -913,7 +916,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An explicit number R of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+     * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+     * (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -927,7 +931,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An explicit number R of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+     * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+     * (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -943,7 +948,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An explicit number R of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+     * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+     * (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -961,10 +967,10 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString minContext_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context of this key from an earlier answer (at most 4 KiB): the answer must causally include
-     * it. This gives read-your-writes and monotonic reads at any level, without clocks. The server
-     * asks more replicas until it holds that state, or fails with UNAVAILABLE + CONTEXT_NOT_REACHED;
-     * it never answers an older state. Default: empty, no such demand.
+     * A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
+     * covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
+     * The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
+     * never returns an older state. Default: empty, which sets no requirement.
      * </pre>
      *
      * <code>bytes min_context = 3 [json_name = "minContext"];</code>
@@ -976,10 +982,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context of this key from an earlier answer (at most 4 KiB): the answer must causally include
-     * it. This gives read-your-writes and monotonic reads at any level, without clocks. The server
-     * asks more replicas until it holds that state, or fails with UNAVAILABLE + CONTEXT_NOT_REACHED;
-     * it never answers an older state. Default: empty, no such demand.
+     * A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
+     * covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
+     * The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
+     * never returns an older state. Default: empty, which sets no requirement.
      * </pre>
      *
      * <code>bytes min_context = 3 [json_name = "minContext"];</code>
@@ -995,10 +1001,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context of this key from an earlier answer (at most 4 KiB): the answer must causally include
-     * it. This gives read-your-writes and monotonic reads at any level, without clocks. The server
-     * asks more replicas until it holds that state, or fails with UNAVAILABLE + CONTEXT_NOT_REACHED;
-     * it never answers an older state. Default: empty, no such demand.
+     * A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
+     * covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
+     * The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
+     * never returns an older state. Default: empty, which sets no requirement.
      * </pre>
      *
      * <code>bytes min_context = 3 [json_name = "minContext"];</code>
@@ -1014,7 +1020,7 @@ private static final long serialVersionUID = 0L;
     private int onConflict_ = 0;
     /**
      * <pre>
-     * What to do when the key holds several versions. Default: RETURN_ALL.
+     * What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`.
      * </pre>
      *
      * <code>.kindred.v1.ConflictMode on_conflict = 4 [json_name = "onConflict"];</code>
@@ -1025,7 +1031,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do when the key holds several versions. Default: RETURN_ALL.
+     * What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`.
      * </pre>
      *
      * <code>.kindred.v1.ConflictMode on_conflict = 4 [json_name = "onConflict"];</code>
@@ -1040,7 +1046,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do when the key holds several versions. Default: RETURN_ALL.
+     * What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`.
      * </pre>
      *
      * <code>.kindred.v1.ConflictMode on_conflict = 4 [json_name = "onConflict"];</code>
@@ -1053,7 +1059,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do when the key holds several versions. Default: RETURN_ALL.
+     * What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`.
      * </pre>
      *
      * <code>.kindred.v1.ConflictMode on_conflict = 4 [json_name = "onConflict"];</code>
@@ -1070,7 +1076,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to do when the key holds several versions. Default: RETURN_ALL.
+     * What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`.
      * </pre>
      *
      * <code>.kindred.v1.ConflictMode on_conflict = 4 [json_name = "onConflict"];</code>
@@ -1086,7 +1092,7 @@ private static final long serialVersionUID = 0L;
     private boolean omitData_ ;
     /**
      * <pre>
-     * Leave Value.data out of the answer: only versions, context and report. Default: false.
+     * Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false.
      * </pre>
      *
      * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -1098,7 +1104,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave Value.data out of the answer: only versions, context and report. Default: false.
+     * Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false.
      * </pre>
      *
      * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -1114,7 +1120,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave Value.data out of the answer: only versions, context and report. Default: false.
+     * Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false.
      * </pre>
      *
      * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -1136,9 +1142,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-     * time; at most 9, none stronger than the one before. The level that was used is in
-     * ReadReport.achieved. Default: empty, never weaken.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which never weakens the level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1150,9 +1156,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-     * time; at most 9, none stronger than the one before. The level that was used is in
-     * ReadReport.achieved. Default: empty, never weaken.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which never weakens the level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1163,9 +1169,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-     * time; at most 9, none stronger than the one before. The level that was used is in
-     * ReadReport.achieved. Default: empty, never weaken.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which never weakens the level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1177,9 +1183,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-     * time; at most 9, none stronger than the one before. The level that was used is in
-     * ReadReport.achieved. Default: empty, never weaken.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which never weakens the level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1198,9 +1204,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-     * time; at most 9, none stronger than the one before. The level that was used is in
-     * ReadReport.achieved. Default: empty, never weaken.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which never weakens the level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1216,9 +1222,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-     * time; at most 9, none stronger than the one before. The level that was used is in
-     * ReadReport.achieved. Default: empty, never weaken.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which never weakens the level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1237,9 +1243,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-     * time; at most 9, none stronger than the one before. The level that was used is in
-     * ReadReport.achieved. Default: empty, never weaken.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which never weakens the level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1253,9 +1259,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-     * time; at most 9, none stronger than the one before. The level that was used is in
-     * ReadReport.achieved. Default: empty, never weaken.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which never weakens the level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1268,9 +1274,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-     * time; at most 9, none stronger than the one before. The level that was used is in
-     * ReadReport.achieved. Default: empty, never weaken.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which never weakens the level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1282,9 +1288,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-     * time; at most 9, none stronger than the one before. The level that was used is in
-     * ReadReport.achieved. Default: empty, never weaken.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which never weakens the level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1301,9 +1307,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-     * time; at most 9, none stronger than the one before. The level that was used is in
-     * ReadReport.achieved. Default: empty, never weaken.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which never weakens the level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1318,9 +1324,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-     * time; at most 9, none stronger than the one before. The level that was used is in
-     * ReadReport.achieved. Default: empty, never weaken.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which never weakens the level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>

@@ -12,7 +12,7 @@ public interface ReadOptionsOrBuilder extends
 
   /**
    * <pre>
-   * A named level. UNSPECIFIED: Bucket.default_read.
+   * A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -21,7 +21,7 @@ public interface ReadOptionsOrBuilder extends
   boolean hasConsistency();
   /**
    * <pre>
-   * A named level. UNSPECIFIED: Bucket.default_read.
+   * A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -30,7 +30,7 @@ public interface ReadOptionsOrBuilder extends
   int getConsistencyValue();
   /**
    * <pre>
-   * A named level. UNSPECIFIED: Bucket.default_read.
+   * A named consistency level. If it is unspecified, the read uses `Bucket.default_read`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -40,7 +40,8 @@ public interface ReadOptionsOrBuilder extends
 
   /**
    * <pre>
-   * An explicit number R of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+   * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+   * (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -49,7 +50,8 @@ public interface ReadOptionsOrBuilder extends
   boolean hasReplicas();
   /**
    * <pre>
-   * An explicit number R of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+   * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+   * (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -59,10 +61,10 @@ public interface ReadOptionsOrBuilder extends
 
   /**
    * <pre>
-   * A context of this key from an earlier answer (at most 4 KiB): the answer must causally include
-   * it. This gives read-your-writes and monotonic reads at any level, without clocks. The server
-   * asks more replicas until it holds that state, or fails with UNAVAILABLE + CONTEXT_NOT_REACHED;
-   * it never answers an older state. Default: empty, no such demand.
+   * A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
+   * covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
+   * The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
+   * never returns an older state. Default: empty, which sets no requirement.
    * </pre>
    *
    * <code>bytes min_context = 3 [json_name = "minContext"];</code>
@@ -72,7 +74,7 @@ public interface ReadOptionsOrBuilder extends
 
   /**
    * <pre>
-   * What to do when the key holds several versions. Default: RETURN_ALL.
+   * What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`.
    * </pre>
    *
    * <code>.kindred.v1.ConflictMode on_conflict = 4 [json_name = "onConflict"];</code>
@@ -81,7 +83,7 @@ public interface ReadOptionsOrBuilder extends
   int getOnConflictValue();
   /**
    * <pre>
-   * What to do when the key holds several versions. Default: RETURN_ALL.
+   * What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`.
    * </pre>
    *
    * <code>.kindred.v1.ConflictMode on_conflict = 4 [json_name = "onConflict"];</code>
@@ -91,7 +93,7 @@ public interface ReadOptionsOrBuilder extends
 
   /**
    * <pre>
-   * Leave Value.data out of the answer: only versions, context and report. Default: false.
+   * Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false.
    * </pre>
    *
    * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -101,9 +103,9 @@ public interface ReadOptionsOrBuilder extends
 
   /**
    * <pre>
-   * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-   * time; at most 9, none stronger than the one before. The level that was used is in
-   * ReadReport.achieved. Default: empty, never weaken.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which never weakens the level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -112,9 +114,9 @@ public interface ReadOptionsOrBuilder extends
   java.util.List<io.kindred.v1.ConsistencyLevel> getFallbackList();
   /**
    * <pre>
-   * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-   * time; at most 9, none stronger than the one before. The level that was used is in
-   * ReadReport.achieved. Default: empty, never weaken.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which never weakens the level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -123,9 +125,9 @@ public interface ReadOptionsOrBuilder extends
   int getFallbackCount();
   /**
    * <pre>
-   * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-   * time; at most 9, none stronger than the one before. The level that was used is in
-   * ReadReport.achieved. Default: empty, never weaken.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which never weakens the level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -135,9 +137,9 @@ public interface ReadOptionsOrBuilder extends
   io.kindred.v1.ConsistencyLevel getFallback(int index);
   /**
    * <pre>
-   * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-   * time; at most 9, none stronger than the one before. The level that was used is in
-   * ReadReport.achieved. Default: empty, never weaken.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which never weakens the level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -147,9 +149,9 @@ public interface ReadOptionsOrBuilder extends
   getFallbackValueList();
   /**
    * <pre>
-   * Weaker levels that the caller accepts, in this order, if the one requested cannot be met in
-   * time; at most 9, none stronger than the one before. The level that was used is in
-   * ReadReport.achieved. Default: empty, never weaken.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
+   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which never weakens the level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * How a read came to its answer.
+ * Details of how a read was served.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ReadReport}
@@ -58,8 +58,8 @@ private static final long serialVersionUID = 0L;
   private int achieved_ = 0;
   /**
    * <pre>
-   * The level that was met: the one requested or the bucket's default, or one of
-   * ReadOptions.fallback. UNSPECIFIED if an explicit number of replicas was requested.
+   * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
+   * is unspecified if the request gave an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -70,8 +70,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The level that was met: the one requested or the bucket's default, or one of
-   * ReadOptions.fallback. UNSPECIFIED if an explicit number of replicas was requested.
+   * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
+   * is unspecified if the request gave an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -86,7 +86,7 @@ private static final long serialVersionUID = 0L;
   private int replicasAsked_ = 0;
   /**
    * <pre>
-   * How many replicas were asked.
+   * The number of replicas that were queried.
    * </pre>
    *
    * <code>uint32 replicas_asked = 2 [json_name = "replicasAsked"];</code>
@@ -101,7 +101,7 @@ private static final long serialVersionUID = 0L;
   private int replicasAnswered_ = 0;
   /**
    * <pre>
-   * How many of these had answered when the client was answered.
+   * The number of replicas that had responded when the coordinator returned the result.
    * </pre>
    *
    * <code>uint32 replicas_answered = 3 [json_name = "replicasAnswered"];</code>
@@ -116,7 +116,7 @@ private static final long serialVersionUID = 0L;
   private int replicasAgreed_ = 0;
   /**
    * <pre>
-   * How many of these held the state that was answered already.
+   * The number of responding replicas that already had the returned state.
    * </pre>
    *
    * <code>uint32 replicas_agreed = 4 [json_name = "replicasAgreed"];</code>
@@ -131,7 +131,7 @@ private static final long serialVersionUID = 0L;
   private boolean repairStarted_ = false;
   /**
    * <pre>
-   * Whether replicas that were behind are being, or have been, brought up to date.
+   * Whether the read started or completed a read repair of stale replicas.
    * </pre>
    *
    * <code>bool repair_started = 5 [json_name = "repairStarted"];</code>
@@ -147,7 +147,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object coordinator_ = "";
   /**
    * <pre>
-   * The id of the node that coordinated the read.
+   * The ID of the node that coordinated the read.
    * </pre>
    *
    * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -168,7 +168,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The id of the node that coordinated the read.
+   * The ID of the node that coordinated the read.
    * </pre>
    *
    * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -193,7 +193,7 @@ private static final long serialVersionUID = 0L;
   private long topologyEpoch_ = 0L;
   /**
    * <pre>
-   * The version of the cluster layout that decided which replicas were asked.
+   * The map version that determined which replicas were queried.
    * </pre>
    *
    * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>
@@ -433,7 +433,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How a read came to its answer.
+   * Details of how a read was served.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ReadReport}
@@ -646,8 +646,8 @@ private static final long serialVersionUID = 0L;
     private int achieved_ = 0;
     /**
      * <pre>
-     * The level that was met: the one requested or the bucket's default, or one of
-     * ReadOptions.fallback. UNSPECIFIED if an explicit number of replicas was requested.
+     * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
+     * is unspecified if the request gave an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -658,8 +658,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level that was met: the one requested or the bucket's default, or one of
-     * ReadOptions.fallback. UNSPECIFIED if an explicit number of replicas was requested.
+     * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
+     * is unspecified if the request gave an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -674,8 +674,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level that was met: the one requested or the bucket's default, or one of
-     * ReadOptions.fallback. UNSPECIFIED if an explicit number of replicas was requested.
+     * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
+     * is unspecified if the request gave an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -688,8 +688,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level that was met: the one requested or the bucket's default, or one of
-     * ReadOptions.fallback. UNSPECIFIED if an explicit number of replicas was requested.
+     * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
+     * is unspecified if the request gave an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -706,8 +706,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level that was met: the one requested or the bucket's default, or one of
-     * ReadOptions.fallback. UNSPECIFIED if an explicit number of replicas was requested.
+     * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
+     * is unspecified if the request gave an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -723,7 +723,7 @@ private static final long serialVersionUID = 0L;
     private int replicasAsked_ ;
     /**
      * <pre>
-     * How many replicas were asked.
+     * The number of replicas that were queried.
      * </pre>
      *
      * <code>uint32 replicas_asked = 2 [json_name = "replicasAsked"];</code>
@@ -735,7 +735,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas were asked.
+     * The number of replicas that were queried.
      * </pre>
      *
      * <code>uint32 replicas_asked = 2 [json_name = "replicasAsked"];</code>
@@ -751,7 +751,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas were asked.
+     * The number of replicas that were queried.
      * </pre>
      *
      * <code>uint32 replicas_asked = 2 [json_name = "replicasAsked"];</code>
@@ -767,7 +767,7 @@ private static final long serialVersionUID = 0L;
     private int replicasAnswered_ ;
     /**
      * <pre>
-     * How many of these had answered when the client was answered.
+     * The number of replicas that had responded when the coordinator returned the result.
      * </pre>
      *
      * <code>uint32 replicas_answered = 3 [json_name = "replicasAnswered"];</code>
@@ -779,7 +779,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many of these had answered when the client was answered.
+     * The number of replicas that had responded when the coordinator returned the result.
      * </pre>
      *
      * <code>uint32 replicas_answered = 3 [json_name = "replicasAnswered"];</code>
@@ -795,7 +795,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many of these had answered when the client was answered.
+     * The number of replicas that had responded when the coordinator returned the result.
      * </pre>
      *
      * <code>uint32 replicas_answered = 3 [json_name = "replicasAnswered"];</code>
@@ -811,7 +811,7 @@ private static final long serialVersionUID = 0L;
     private int replicasAgreed_ ;
     /**
      * <pre>
-     * How many of these held the state that was answered already.
+     * The number of responding replicas that already had the returned state.
      * </pre>
      *
      * <code>uint32 replicas_agreed = 4 [json_name = "replicasAgreed"];</code>
@@ -823,7 +823,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many of these held the state that was answered already.
+     * The number of responding replicas that already had the returned state.
      * </pre>
      *
      * <code>uint32 replicas_agreed = 4 [json_name = "replicasAgreed"];</code>
@@ -839,7 +839,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many of these held the state that was answered already.
+     * The number of responding replicas that already had the returned state.
      * </pre>
      *
      * <code>uint32 replicas_agreed = 4 [json_name = "replicasAgreed"];</code>
@@ -855,7 +855,7 @@ private static final long serialVersionUID = 0L;
     private boolean repairStarted_ ;
     /**
      * <pre>
-     * Whether replicas that were behind are being, or have been, brought up to date.
+     * Whether the read started or completed a read repair of stale replicas.
      * </pre>
      *
      * <code>bool repair_started = 5 [json_name = "repairStarted"];</code>
@@ -867,7 +867,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether replicas that were behind are being, or have been, brought up to date.
+     * Whether the read started or completed a read repair of stale replicas.
      * </pre>
      *
      * <code>bool repair_started = 5 [json_name = "repairStarted"];</code>
@@ -883,7 +883,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether replicas that were behind are being, or have been, brought up to date.
+     * Whether the read started or completed a read repair of stale replicas.
      * </pre>
      *
      * <code>bool repair_started = 5 [json_name = "repairStarted"];</code>
@@ -899,7 +899,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object coordinator_ = "";
     /**
      * <pre>
-     * The id of the node that coordinated the read.
+     * The ID of the node that coordinated the read.
      * </pre>
      *
      * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -919,7 +919,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node that coordinated the read.
+     * The ID of the node that coordinated the read.
      * </pre>
      *
      * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -940,7 +940,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node that coordinated the read.
+     * The ID of the node that coordinated the read.
      * </pre>
      *
      * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -957,7 +957,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node that coordinated the read.
+     * The ID of the node that coordinated the read.
      * </pre>
      *
      * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -971,7 +971,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node that coordinated the read.
+     * The ID of the node that coordinated the read.
      * </pre>
      *
      * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -991,7 +991,7 @@ private static final long serialVersionUID = 0L;
     private long topologyEpoch_ ;
     /**
      * <pre>
-     * The version of the cluster layout that decided which replicas were asked.
+     * The map version that determined which replicas were queried.
      * </pre>
      *
      * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>
@@ -1003,7 +1003,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The version of the cluster layout that decided which replicas were asked.
+     * The map version that determined which replicas were queried.
      * </pre>
      *
      * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>
@@ -1019,7 +1019,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The version of the cluster layout that decided which replicas were asked.
+     * The map version that determined which replicas were queried.
      * </pre>
      *
      * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>

@@ -12,8 +12,8 @@ public interface ReadReportOrBuilder extends
 
   /**
    * <pre>
-   * The level that was met: the one requested or the bucket's default, or one of
-   * ReadOptions.fallback. UNSPECIFIED if an explicit number of replicas was requested.
+   * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
+   * is unspecified if the request gave an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -22,8 +22,8 @@ public interface ReadReportOrBuilder extends
   int getAchievedValue();
   /**
    * <pre>
-   * The level that was met: the one requested or the bucket's default, or one of
-   * ReadOptions.fallback. UNSPECIFIED if an explicit number of replicas was requested.
+   * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
+   * is unspecified if the request gave an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -33,7 +33,7 @@ public interface ReadReportOrBuilder extends
 
   /**
    * <pre>
-   * How many replicas were asked.
+   * The number of replicas that were queried.
    * </pre>
    *
    * <code>uint32 replicas_asked = 2 [json_name = "replicasAsked"];</code>
@@ -43,7 +43,7 @@ public interface ReadReportOrBuilder extends
 
   /**
    * <pre>
-   * How many of these had answered when the client was answered.
+   * The number of replicas that had responded when the coordinator returned the result.
    * </pre>
    *
    * <code>uint32 replicas_answered = 3 [json_name = "replicasAnswered"];</code>
@@ -53,7 +53,7 @@ public interface ReadReportOrBuilder extends
 
   /**
    * <pre>
-   * How many of these held the state that was answered already.
+   * The number of responding replicas that already had the returned state.
    * </pre>
    *
    * <code>uint32 replicas_agreed = 4 [json_name = "replicasAgreed"];</code>
@@ -63,7 +63,7 @@ public interface ReadReportOrBuilder extends
 
   /**
    * <pre>
-   * Whether replicas that were behind are being, or have been, brought up to date.
+   * Whether the read started or completed a read repair of stale replicas.
    * </pre>
    *
    * <code>bool repair_started = 5 [json_name = "repairStarted"];</code>
@@ -73,7 +73,7 @@ public interface ReadReportOrBuilder extends
 
   /**
    * <pre>
-   * The id of the node that coordinated the read.
+   * The ID of the node that coordinated the read.
    * </pre>
    *
    * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -82,7 +82,7 @@ public interface ReadReportOrBuilder extends
   java.lang.String getCoordinator();
   /**
    * <pre>
-   * The id of the node that coordinated the read.
+   * The ID of the node that coordinated the read.
    * </pre>
    *
    * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -93,7 +93,7 @@ public interface ReadReportOrBuilder extends
 
   /**
    * <pre>
-   * The version of the cluster layout that decided which replicas were asked.
+   * The map version that determined which replicas were queried.
    * </pre>
    *
    * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * One replica that did not do its part.
+ * The failure of one replica during a request.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ReplicaFailure}
@@ -59,7 +59,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object nodeId_ = "";
   /**
    * <pre>
-   * The id of the node.
+   * The ID of the node.
    * </pre>
    *
    * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -80,7 +80,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The id of the node.
+   * The ID of the node.
    * </pre>
    *
    * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -105,8 +105,8 @@ private static final long serialVersionUID = 0L;
   private int reason_ = 0;
   /**
    * <pre>
-   * Why: QUORUM_TIMEOUT (no answer in time), NODE_OVERLOADED, STORAGE_FAILED, DISK_FULL, or
-   * REPLICA_FAILURE for everything else.
+   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
+   * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
    * </pre>
    *
    * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -117,8 +117,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why: QUORUM_TIMEOUT (no answer in time), NODE_OVERLOADED, STORAGE_FAILED, DISK_FULL, or
-   * REPLICA_FAILURE for everything else.
+   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
+   * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
    * </pre>
    *
    * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -301,7 +301,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One replica that did not do its part.
+   * The failure of one replica during a request.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ReplicaFailure}
@@ -454,7 +454,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object nodeId_ = "";
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -474,7 +474,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -495,7 +495,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -512,7 +512,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -526,7 +526,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -546,8 +546,8 @@ private static final long serialVersionUID = 0L;
     private int reason_ = 0;
     /**
      * <pre>
-     * Why: QUORUM_TIMEOUT (no answer in time), NODE_OVERLOADED, STORAGE_FAILED, DISK_FULL, or
-     * REPLICA_FAILURE for everything else.
+     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
+     * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -558,8 +558,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why: QUORUM_TIMEOUT (no answer in time), NODE_OVERLOADED, STORAGE_FAILED, DISK_FULL, or
-     * REPLICA_FAILURE for everything else.
+     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
+     * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -574,8 +574,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why: QUORUM_TIMEOUT (no answer in time), NODE_OVERLOADED, STORAGE_FAILED, DISK_FULL, or
-     * REPLICA_FAILURE for everything else.
+     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
+     * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -588,8 +588,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why: QUORUM_TIMEOUT (no answer in time), NODE_OVERLOADED, STORAGE_FAILED, DISK_FULL, or
-     * REPLICA_FAILURE for everything else.
+     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
+     * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -606,8 +606,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why: QUORUM_TIMEOUT (no answer in time), NODE_OVERLOADED, STORAGE_FAILED, DISK_FULL, or
-     * REPLICA_FAILURE for everything else.
+     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
+     * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>

@@ -12,7 +12,7 @@ public interface ReplicaFailureOrBuilder extends
 
   /**
    * <pre>
-   * The id of the node.
+   * The ID of the node.
    * </pre>
    *
    * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -21,7 +21,7 @@ public interface ReplicaFailureOrBuilder extends
   java.lang.String getNodeId();
   /**
    * <pre>
-   * The id of the node.
+   * The ID of the node.
    * </pre>
    *
    * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -32,8 +32,8 @@ public interface ReplicaFailureOrBuilder extends
 
   /**
    * <pre>
-   * Why: QUORUM_TIMEOUT (no answer in time), NODE_OVERLOADED, STORAGE_FAILED, DISK_FULL, or
-   * REPLICA_FAILURE for everything else.
+   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
+   * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
    * </pre>
    *
    * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -42,8 +42,8 @@ public interface ReplicaFailureOrBuilder extends
   int getReasonValue();
   /**
    * <pre>
-   * Why: QUORUM_TIMEOUT (no answer in time), NODE_OVERLOADED, STORAGE_FAILED, DISK_FULL, or
-   * REPLICA_FAILURE for everything else.
+   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
+   * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
    * </pre>
    *
    * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>

@@ -59,7 +59,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object nodeId_ = "";
   /**
    * <pre>
-   * The id of the node.
+   * The ID of the node.
    * </pre>
    *
    * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -80,7 +80,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The id of the node.
+   * The ID of the node.
    * </pre>
    *
    * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -105,7 +105,7 @@ private static final long serialVersionUID = 0L;
   private boolean home_ = false;
   /**
    * <pre>
-   * Whether it is one of the N replicas of the key; false: it would stand in.
+   * Whether the node is one of the key's N replicas. It is false for a fallback node.
    * </pre>
    *
    * <code>bool home = 2 [json_name = "home"];</code>
@@ -120,7 +120,7 @@ private static final long serialVersionUID = 0L;
   private int state_ = 0;
   /**
    * <pre>
-   * Whether it answers the answering node.
+   * The state of the node as the responding node sees it.
    * </pre>
    *
    * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -131,7 +131,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Whether it answers the answering node.
+   * The state of the node as the responding node sees it.
    * </pre>
    *
    * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -491,7 +491,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object nodeId_ = "";
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -511,7 +511,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -532,7 +532,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -549,7 +549,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -563,7 +563,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -583,7 +583,7 @@ private static final long serialVersionUID = 0L;
     private boolean home_ ;
     /**
      * <pre>
-     * Whether it is one of the N replicas of the key; false: it would stand in.
+     * Whether the node is one of the key's N replicas. It is false for a fallback node.
      * </pre>
      *
      * <code>bool home = 2 [json_name = "home"];</code>
@@ -595,7 +595,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it is one of the N replicas of the key; false: it would stand in.
+     * Whether the node is one of the key's N replicas. It is false for a fallback node.
      * </pre>
      *
      * <code>bool home = 2 [json_name = "home"];</code>
@@ -611,7 +611,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it is one of the N replicas of the key; false: it would stand in.
+     * Whether the node is one of the key's N replicas. It is false for a fallback node.
      * </pre>
      *
      * <code>bool home = 2 [json_name = "home"];</code>
@@ -627,7 +627,7 @@ private static final long serialVersionUID = 0L;
     private int state_ = 0;
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -638,7 +638,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -653,7 +653,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -666,7 +666,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -683,7 +683,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>

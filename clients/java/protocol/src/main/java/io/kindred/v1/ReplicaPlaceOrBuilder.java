@@ -12,7 +12,7 @@ public interface ReplicaPlaceOrBuilder extends
 
   /**
    * <pre>
-   * The id of the node.
+   * The ID of the node.
    * </pre>
    *
    * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -21,7 +21,7 @@ public interface ReplicaPlaceOrBuilder extends
   java.lang.String getNodeId();
   /**
    * <pre>
-   * The id of the node.
+   * The ID of the node.
    * </pre>
    *
    * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -32,7 +32,7 @@ public interface ReplicaPlaceOrBuilder extends
 
   /**
    * <pre>
-   * Whether it is one of the N replicas of the key; false: it would stand in.
+   * Whether the node is one of the key's N replicas. It is false for a fallback node.
    * </pre>
    *
    * <code>bool home = 2 [json_name = "home"];</code>
@@ -42,7 +42,7 @@ public interface ReplicaPlaceOrBuilder extends
 
   /**
    * <pre>
-   * Whether it answers the answering node.
+   * The state of the node as the responding node sees it.
    * </pre>
    *
    * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -51,7 +51,7 @@ public interface ReplicaPlaceOrBuilder extends
   int getStateValue();
   /**
    * <pre>
-   * Whether it answers the answering node.
+   * The state of the node as the responding node sees it.
    * </pre>
    *
    * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What one replica holds for one key.
+ * What one replica stores for one key.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ReplicaView}
@@ -62,7 +62,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object nodeId_ = "";
   /**
    * <pre>
-   * The id of the node.
+   * The ID of the node.
    * </pre>
    *
    * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -83,7 +83,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The id of the node.
+   * The ID of the node.
    * </pre>
    *
    * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -108,7 +108,7 @@ private static final long serialVersionUID = 0L;
   private boolean home_ = false;
   /**
    * <pre>
-   * Whether it is one of the N replicas of the key.
+   * Whether the node is one of the key's N replicas.
    * </pre>
    *
    * <code>bool home = 2 [json_name = "home"];</code>
@@ -123,7 +123,7 @@ private static final long serialVersionUID = 0L;
   private int state_ = 0;
   /**
    * <pre>
-   * Whether it answers the answering node.
+   * The state of the node as the responding node sees it.
    * </pre>
    *
    * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -134,7 +134,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Whether it answers the answering node.
+   * The state of the node as the responding node sees it.
    * </pre>
    *
    * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -150,7 +150,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Version> versions_;
   /**
    * <pre>
-   * The versions it holds, deletions and expired ones included, sorted by dot.
+   * The stored versions, including deletions and expired values, sorted by dot.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -161,7 +161,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The versions it holds, deletions and expired ones included, sorted by dot.
+   * The stored versions, including deletions and expired values, sorted by dot.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -173,7 +173,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The versions it holds, deletions and expired ones included, sorted by dot.
+   * The stored versions, including deletions and expired values, sorted by dot.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -184,7 +184,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The versions it holds, deletions and expired ones included, sorted by dot.
+   * The stored versions, including deletions and expired values, sorted by dot.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -195,7 +195,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The versions it holds, deletions and expired ones included, sorted by dot.
+   * The stored versions, including deletions and expired values, sorted by dot.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -211,7 +211,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object contextText_ = "";
   /**
    * <pre>
-   * The clock of its whole record in readable form, for people only. Empty: it holds no record.
+   * The vector clock of the whole record, formatted for display only. It is empty if the node has no record.
    * </pre>
    *
    * <code>string context_text = 5 [json_name = "contextText"];</code>
@@ -232,7 +232,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The clock of its whole record in readable form, for people only. Empty: it holds no record.
+   * The vector clock of the whole record, formatted for display only. It is empty if the node has no record.
    * </pre>
    *
    * <code>string context_text = 5 [json_name = "contextText"];</code>
@@ -257,7 +257,7 @@ private static final long serialVersionUID = 0L;
   private long storedBytes_ = 0L;
   /**
    * <pre>
-   * The size of its record, in bytes. 0: it holds none.
+   * The size of the record in bytes, or 0 if the node has no record.
    * </pre>
    *
    * <code>uint64 stored_bytes = 6 [json_name = "storedBytes"];</code>
@@ -272,7 +272,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ItemStatus error_;
   /**
    * <pre>
-   * Why it gave no answer. Unset: it answered.
+   * Why the node didn't respond. It is unset if the node responded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -284,7 +284,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why it gave no answer. Unset: it answered.
+   * Why the node didn't respond. It is unset if the node responded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -296,7 +296,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Why it gave no answer. Unset: it answered.
+   * Why the node didn't respond. It is unset if the node responded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -310,7 +310,8 @@ private static final long serialVersionUID = 0L;
   private boolean damaged_ = false;
   /**
    * <pre>
-   * Its stored record failed its checksum: it will not be served, and is repaired from the others.
+   * Whether the stored record is corrupt. A record that fails its checksum is never served, and is repaired from the
+   * other replicas.
    * </pre>
    *
    * <code>bool damaged = 9 [json_name = "damaged"];</code>
@@ -573,7 +574,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What one replica holds for one key.
+   * What one replica stores for one key.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ReplicaView}
@@ -865,7 +866,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object nodeId_ = "";
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -885,7 +886,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -906,7 +907,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -923,7 +924,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -937,7 +938,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node.
+     * The ID of the node.
      * </pre>
      *
      * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -957,7 +958,7 @@ private static final long serialVersionUID = 0L;
     private boolean home_ ;
     /**
      * <pre>
-     * Whether it is one of the N replicas of the key.
+     * Whether the node is one of the key's N replicas.
      * </pre>
      *
      * <code>bool home = 2 [json_name = "home"];</code>
@@ -969,7 +970,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it is one of the N replicas of the key.
+     * Whether the node is one of the key's N replicas.
      * </pre>
      *
      * <code>bool home = 2 [json_name = "home"];</code>
@@ -985,7 +986,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it is one of the N replicas of the key.
+     * Whether the node is one of the key's N replicas.
      * </pre>
      *
      * <code>bool home = 2 [json_name = "home"];</code>
@@ -1001,7 +1002,7 @@ private static final long serialVersionUID = 0L;
     private int state_ = 0;
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -1012,7 +1013,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -1027,7 +1028,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -1040,7 +1041,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -1057,7 +1058,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether it answers the answering node.
+     * The state of the node as the responding node sees it.
      * </pre>
      *
      * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -1084,7 +1085,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1098,7 +1099,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1112,7 +1113,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1126,7 +1127,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1145,7 +1146,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1163,7 +1164,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1181,7 +1182,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1200,7 +1201,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1218,7 +1219,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1236,7 +1237,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1255,7 +1256,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1272,7 +1273,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1289,7 +1290,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1300,7 +1301,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1314,7 +1315,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1329,7 +1330,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1340,7 +1341,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1352,7 +1353,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions it holds, deletions and expired ones included, sorted by dot.
+     * The stored versions, including deletions and expired values, sorted by dot.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -1379,7 +1380,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object contextText_ = "";
     /**
      * <pre>
-     * The clock of its whole record in readable form, for people only. Empty: it holds no record.
+     * The vector clock of the whole record, formatted for display only. It is empty if the node has no record.
      * </pre>
      *
      * <code>string context_text = 5 [json_name = "contextText"];</code>
@@ -1399,7 +1400,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The clock of its whole record in readable form, for people only. Empty: it holds no record.
+     * The vector clock of the whole record, formatted for display only. It is empty if the node has no record.
      * </pre>
      *
      * <code>string context_text = 5 [json_name = "contextText"];</code>
@@ -1420,7 +1421,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The clock of its whole record in readable form, for people only. Empty: it holds no record.
+     * The vector clock of the whole record, formatted for display only. It is empty if the node has no record.
      * </pre>
      *
      * <code>string context_text = 5 [json_name = "contextText"];</code>
@@ -1437,7 +1438,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The clock of its whole record in readable form, for people only. Empty: it holds no record.
+     * The vector clock of the whole record, formatted for display only. It is empty if the node has no record.
      * </pre>
      *
      * <code>string context_text = 5 [json_name = "contextText"];</code>
@@ -1451,7 +1452,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The clock of its whole record in readable form, for people only. Empty: it holds no record.
+     * The vector clock of the whole record, formatted for display only. It is empty if the node has no record.
      * </pre>
      *
      * <code>string context_text = 5 [json_name = "contextText"];</code>
@@ -1471,7 +1472,7 @@ private static final long serialVersionUID = 0L;
     private long storedBytes_ ;
     /**
      * <pre>
-     * The size of its record, in bytes. 0: it holds none.
+     * The size of the record in bytes, or 0 if the node has no record.
      * </pre>
      *
      * <code>uint64 stored_bytes = 6 [json_name = "storedBytes"];</code>
@@ -1483,7 +1484,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The size of its record, in bytes. 0: it holds none.
+     * The size of the record in bytes, or 0 if the node has no record.
      * </pre>
      *
      * <code>uint64 stored_bytes = 6 [json_name = "storedBytes"];</code>
@@ -1499,7 +1500,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The size of its record, in bytes. 0: it holds none.
+     * The size of the record in bytes, or 0 if the node has no record.
      * </pre>
      *
      * <code>uint64 stored_bytes = 6 [json_name = "storedBytes"];</code>
@@ -1517,7 +1518,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ItemStatus, io.kindred.v1.ItemStatus.Builder, io.kindred.v1.ItemStatusOrBuilder> errorBuilder_;
     /**
      * <pre>
-     * Why it gave no answer. Unset: it answered.
+     * Why the node didn't respond. It is unset if the node responded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -1528,7 +1529,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave no answer. Unset: it answered.
+     * Why the node didn't respond. It is unset if the node responded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -1543,7 +1544,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave no answer. Unset: it answered.
+     * Why the node didn't respond. It is unset if the node responded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -1561,7 +1562,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave no answer. Unset: it answered.
+     * Why the node didn't respond. It is unset if the node responded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -1579,7 +1580,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave no answer. Unset: it answered.
+     * Why the node didn't respond. It is unset if the node responded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -1604,7 +1605,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave no answer. Unset: it answered.
+     * Why the node didn't respond. It is unset if the node responded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -1621,7 +1622,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave no answer. Unset: it answered.
+     * Why the node didn't respond. It is unset if the node responded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -1633,7 +1634,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave no answer. Unset: it answered.
+     * Why the node didn't respond. It is unset if the node responded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -1648,7 +1649,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Why it gave no answer. Unset: it answered.
+     * Why the node didn't respond. It is unset if the node responded.
      * </pre>
      *
      * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -1670,7 +1671,8 @@ private static final long serialVersionUID = 0L;
     private boolean damaged_ ;
     /**
      * <pre>
-     * Its stored record failed its checksum: it will not be served, and is repaired from the others.
+     * Whether the stored record is corrupt. A record that fails its checksum is never served, and is repaired from the
+     * other replicas.
      * </pre>
      *
      * <code>bool damaged = 9 [json_name = "damaged"];</code>
@@ -1682,7 +1684,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its stored record failed its checksum: it will not be served, and is repaired from the others.
+     * Whether the stored record is corrupt. A record that fails its checksum is never served, and is repaired from the
+     * other replicas.
      * </pre>
      *
      * <code>bool damaged = 9 [json_name = "damaged"];</code>
@@ -1698,7 +1701,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Its stored record failed its checksum: it will not be served, and is repaired from the others.
+     * Whether the stored record is corrupt. A record that fails its checksum is never served, and is repaired from the
+     * other replicas.
      * </pre>
      *
      * <code>bool damaged = 9 [json_name = "damaged"];</code>

@@ -12,7 +12,7 @@ public interface ReplicaViewOrBuilder extends
 
   /**
    * <pre>
-   * The id of the node.
+   * The ID of the node.
    * </pre>
    *
    * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -21,7 +21,7 @@ public interface ReplicaViewOrBuilder extends
   java.lang.String getNodeId();
   /**
    * <pre>
-   * The id of the node.
+   * The ID of the node.
    * </pre>
    *
    * <code>string node_id = 1 [json_name = "nodeId"];</code>
@@ -32,7 +32,7 @@ public interface ReplicaViewOrBuilder extends
 
   /**
    * <pre>
-   * Whether it is one of the N replicas of the key.
+   * Whether the node is one of the key's N replicas.
    * </pre>
    *
    * <code>bool home = 2 [json_name = "home"];</code>
@@ -42,7 +42,7 @@ public interface ReplicaViewOrBuilder extends
 
   /**
    * <pre>
-   * Whether it answers the answering node.
+   * The state of the node as the responding node sees it.
    * </pre>
    *
    * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -51,7 +51,7 @@ public interface ReplicaViewOrBuilder extends
   int getStateValue();
   /**
    * <pre>
-   * Whether it answers the answering node.
+   * The state of the node as the responding node sees it.
    * </pre>
    *
    * <code>.kindred.v1.NodeState state = 3 [json_name = "state"];</code>
@@ -61,7 +61,7 @@ public interface ReplicaViewOrBuilder extends
 
   /**
    * <pre>
-   * The versions it holds, deletions and expired ones included, sorted by dot.
+   * The stored versions, including deletions and expired values, sorted by dot.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -70,7 +70,7 @@ public interface ReplicaViewOrBuilder extends
       getVersionsList();
   /**
    * <pre>
-   * The versions it holds, deletions and expired ones included, sorted by dot.
+   * The stored versions, including deletions and expired values, sorted by dot.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -78,7 +78,7 @@ public interface ReplicaViewOrBuilder extends
   io.kindred.v1.Version getVersions(int index);
   /**
    * <pre>
-   * The versions it holds, deletions and expired ones included, sorted by dot.
+   * The stored versions, including deletions and expired values, sorted by dot.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -86,7 +86,7 @@ public interface ReplicaViewOrBuilder extends
   int getVersionsCount();
   /**
    * <pre>
-   * The versions it holds, deletions and expired ones included, sorted by dot.
+   * The stored versions, including deletions and expired values, sorted by dot.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -95,7 +95,7 @@ public interface ReplicaViewOrBuilder extends
       getVersionsOrBuilderList();
   /**
    * <pre>
-   * The versions it holds, deletions and expired ones included, sorted by dot.
+   * The stored versions, including deletions and expired values, sorted by dot.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 4 [json_name = "versions"];</code>
@@ -105,7 +105,7 @@ public interface ReplicaViewOrBuilder extends
 
   /**
    * <pre>
-   * The clock of its whole record in readable form, for people only. Empty: it holds no record.
+   * The vector clock of the whole record, formatted for display only. It is empty if the node has no record.
    * </pre>
    *
    * <code>string context_text = 5 [json_name = "contextText"];</code>
@@ -114,7 +114,7 @@ public interface ReplicaViewOrBuilder extends
   java.lang.String getContextText();
   /**
    * <pre>
-   * The clock of its whole record in readable form, for people only. Empty: it holds no record.
+   * The vector clock of the whole record, formatted for display only. It is empty if the node has no record.
    * </pre>
    *
    * <code>string context_text = 5 [json_name = "contextText"];</code>
@@ -125,7 +125,7 @@ public interface ReplicaViewOrBuilder extends
 
   /**
    * <pre>
-   * The size of its record, in bytes. 0: it holds none.
+   * The size of the record in bytes, or 0 if the node has no record.
    * </pre>
    *
    * <code>uint64 stored_bytes = 6 [json_name = "storedBytes"];</code>
@@ -135,7 +135,7 @@ public interface ReplicaViewOrBuilder extends
 
   /**
    * <pre>
-   * Why it gave no answer. Unset: it answered.
+   * Why the node didn't respond. It is unset if the node responded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -144,7 +144,7 @@ public interface ReplicaViewOrBuilder extends
   boolean hasError();
   /**
    * <pre>
-   * Why it gave no answer. Unset: it answered.
+   * Why the node didn't respond. It is unset if the node responded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -153,7 +153,7 @@ public interface ReplicaViewOrBuilder extends
   io.kindred.v1.ItemStatus getError();
   /**
    * <pre>
-   * Why it gave no answer. Unset: it answered.
+   * Why the node didn't respond. It is unset if the node responded.
    * </pre>
    *
    * <code>.kindred.v1.ItemStatus error = 8 [json_name = "error"];</code>
@@ -162,7 +162,8 @@ public interface ReplicaViewOrBuilder extends
 
   /**
    * <pre>
-   * Its stored record failed its checksum: it will not be served, and is repaired from the others.
+   * Whether the stored record is corrupt. A record that fails its checksum is never served, and is repaired from the
+   * other replicas.
    * </pre>
    *
    * <code>bool damaged = 9 [json_name = "damaged"];</code>

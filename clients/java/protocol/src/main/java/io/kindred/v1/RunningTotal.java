@@ -7,10 +7,11 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Everything that one client has added to a counter so far. The counter remembers it for each client. So a call that is repeated, however late and
- * through whichever node, changes nothing.
+ * The total that one client has added to a counter so far. The counter stores each client's total, so a duplicate call
+ * has no effect, no matter when it arrives or through which node.
  *
- * A client has one call under way, and adds up what waits. When a call fails, the next one settles it: what its total leaves out does not count.
+ * A client keeps one call in flight and accumulates further increments while it waits. If a call fails, the next call
+ * determines its outcome: an amount that the next total leaves out is not counted.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.RunningTotal}
@@ -60,8 +61,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString writerId_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Names the client to this counter. Empty in its first call, which adds nothing and has no sequence: UpdateResponse.writer_id has the name to
-   * use from then on. A counter remembers 4,096 clients, and forgets the one that has been idle longest: FAILED_PRECONDITION + WRITER_EXPIRED.
+   * The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
+   * number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
+   * that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
    * </pre>
    *
    * <code>bytes writer_id = 1 [json_name = "writerId"];</code>
@@ -76,7 +78,8 @@ private static final long serialVersionUID = 0L;
   private long sequence_ = 0L;
   /**
    * <pre>
-   * Which call of the client this is, from 1. Repeat a call without an answer with the same sequence and total, and with WriteOptions.retry.
+   * The sequence number of this call, starting at 1. If a call gets no response, retry it with the same sequence number
+   * and total, and set `WriteOptions.retry`.
    * </pre>
    *
    * <code>uint64 sequence = 2 [json_name = "sequence"];</code>
@@ -91,7 +94,8 @@ private static final long serialVersionUID = 0L;
   private long total_ = 0L;
   /**
    * <pre>
-   * What this client has added in all, this call included; less than zero if it has subtracted more.
+   * The sum of everything that this client has added, including this call. It is negative if the client has subtracted
+   * more than it has added.
    * </pre>
    *
    * <code>sint64 total = 3 [json_name = "total", jstype = JS_STRING];</code>
@@ -289,10 +293,11 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Everything that one client has added to a counter so far. The counter remembers it for each client. So a call that is repeated, however late and
-   * through whichever node, changes nothing.
+   * The total that one client has added to a counter so far. The counter stores each client's total, so a duplicate call
+   * has no effect, no matter when it arrives or through which node.
    *
-   * A client has one call under way, and adds up what waits. When a call fails, the next one settles it: what its total leaves out does not count.
+   * A client keeps one call in flight and accumulates further increments while it waits. If a call fails, the next call
+   * determines its outcome: an amount that the next total leaves out is not counted.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.RunningTotal}
@@ -455,8 +460,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString writerId_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Names the client to this counter. Empty in its first call, which adds nothing and has no sequence: UpdateResponse.writer_id has the name to
-     * use from then on. A counter remembers 4,096 clients, and forgets the one that has been idle longest: FAILED_PRECONDITION + WRITER_EXPIRED.
+     * The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
+     * number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
+     * that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
      * </pre>
      *
      * <code>bytes writer_id = 1 [json_name = "writerId"];</code>
@@ -468,8 +474,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Names the client to this counter. Empty in its first call, which adds nothing and has no sequence: UpdateResponse.writer_id has the name to
-     * use from then on. A counter remembers 4,096 clients, and forgets the one that has been idle longest: FAILED_PRECONDITION + WRITER_EXPIRED.
+     * The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
+     * number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
+     * that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
      * </pre>
      *
      * <code>bytes writer_id = 1 [json_name = "writerId"];</code>
@@ -485,8 +492,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Names the client to this counter. Empty in its first call, which adds nothing and has no sequence: UpdateResponse.writer_id has the name to
-     * use from then on. A counter remembers 4,096 clients, and forgets the one that has been idle longest: FAILED_PRECONDITION + WRITER_EXPIRED.
+     * The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
+     * number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
+     * that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
      * </pre>
      *
      * <code>bytes writer_id = 1 [json_name = "writerId"];</code>
@@ -502,7 +510,8 @@ private static final long serialVersionUID = 0L;
     private long sequence_ ;
     /**
      * <pre>
-     * Which call of the client this is, from 1. Repeat a call without an answer with the same sequence and total, and with WriteOptions.retry.
+     * The sequence number of this call, starting at 1. If a call gets no response, retry it with the same sequence number
+     * and total, and set `WriteOptions.retry`.
      * </pre>
      *
      * <code>uint64 sequence = 2 [json_name = "sequence"];</code>
@@ -514,7 +523,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which call of the client this is, from 1. Repeat a call without an answer with the same sequence and total, and with WriteOptions.retry.
+     * The sequence number of this call, starting at 1. If a call gets no response, retry it with the same sequence number
+     * and total, and set `WriteOptions.retry`.
      * </pre>
      *
      * <code>uint64 sequence = 2 [json_name = "sequence"];</code>
@@ -530,7 +540,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which call of the client this is, from 1. Repeat a call without an answer with the same sequence and total, and with WriteOptions.retry.
+     * The sequence number of this call, starting at 1. If a call gets no response, retry it with the same sequence number
+     * and total, and set `WriteOptions.retry`.
      * </pre>
      *
      * <code>uint64 sequence = 2 [json_name = "sequence"];</code>
@@ -546,7 +557,8 @@ private static final long serialVersionUID = 0L;
     private long total_ ;
     /**
      * <pre>
-     * What this client has added in all, this call included; less than zero if it has subtracted more.
+     * The sum of everything that this client has added, including this call. It is negative if the client has subtracted
+     * more than it has added.
      * </pre>
      *
      * <code>sint64 total = 3 [json_name = "total", jstype = JS_STRING];</code>
@@ -558,7 +570,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What this client has added in all, this call included; less than zero if it has subtracted more.
+     * The sum of everything that this client has added, including this call. It is negative if the client has subtracted
+     * more than it has added.
      * </pre>
      *
      * <code>sint64 total = 3 [json_name = "total", jstype = JS_STRING];</code>
@@ -574,7 +587,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What this client has added in all, this call included; less than zero if it has subtracted more.
+     * The sum of everything that this client has added, including this call. It is negative if the client has subtracted
+     * more than it has added.
      * </pre>
      *
      * <code>sint64 total = 3 [json_name = "total", jstype = JS_STRING];</code>

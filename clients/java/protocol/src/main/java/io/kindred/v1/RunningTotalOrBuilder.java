@@ -12,8 +12,9 @@ public interface RunningTotalOrBuilder extends
 
   /**
    * <pre>
-   * Names the client to this counter. Empty in its first call, which adds nothing and has no sequence: UpdateResponse.writer_id has the name to
-   * use from then on. A counter remembers 4,096 clients, and forgets the one that has been idle longest: FAILED_PRECONDITION + WRITER_EXPIRED.
+   * The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
+   * number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
+   * that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
    * </pre>
    *
    * <code>bytes writer_id = 1 [json_name = "writerId"];</code>
@@ -23,7 +24,8 @@ public interface RunningTotalOrBuilder extends
 
   /**
    * <pre>
-   * Which call of the client this is, from 1. Repeat a call without an answer with the same sequence and total, and with WriteOptions.retry.
+   * The sequence number of this call, starting at 1. If a call gets no response, retry it with the same sequence number
+   * and total, and set `WriteOptions.retry`.
    * </pre>
    *
    * <code>uint64 sequence = 2 [json_name = "sequence"];</code>
@@ -33,7 +35,8 @@ public interface RunningTotalOrBuilder extends
 
   /**
    * <pre>
-   * What this client has added in all, this call included; less than zero if it has subtracted more.
+   * The sum of everything that this client has added, including this call. It is negative if the client has subtracted
+   * more than it has added.
    * </pre>
    *
    * <code>sint64 total = 3 [json_name = "total", jstype = JS_STRING];</code>

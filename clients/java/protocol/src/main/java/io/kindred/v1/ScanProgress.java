@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * How far a scan is.
+ * The progress of a scan.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ScanProgress}
@@ -56,7 +56,7 @@ private static final long serialVersionUID = 0L;
   private double fraction_ = 0D;
   /**
    * <pre>
-   * How much of the bucket is done, from 0 to 1.
+   * The fraction of the bucket that has been scanned, from 0 to 1.
    * </pre>
    *
    * <code>double fraction = 1 [json_name = "fraction"];</code>
@@ -71,7 +71,7 @@ private static final long serialVersionUID = 0L;
   private long rows_ = 0L;
   /**
    * <pre>
-   * How many keys were found. With CONTENT_COUNT, too.
+   * The number of keys found. It is also set with `CONTENT_COUNT`.
    * </pre>
    *
    * <code>uint64 rows = 2 [json_name = "rows"];</code>
@@ -86,7 +86,7 @@ private static final long serialVersionUID = 0L;
   private long bytes_ = 0L;
   /**
    * <pre>
-   * The bytes of these keys, and with CONTENT_VERSIONS of their values, as they are stored.
+   * The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values.
    * </pre>
    *
    * <code>uint64 bytes = 3 [json_name = "bytes"];</code>
@@ -286,7 +286,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far a scan is.
+   * The progress of a scan.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ScanProgress}
@@ -449,7 +449,7 @@ private static final long serialVersionUID = 0L;
     private double fraction_ ;
     /**
      * <pre>
-     * How much of the bucket is done, from 0 to 1.
+     * The fraction of the bucket that has been scanned, from 0 to 1.
      * </pre>
      *
      * <code>double fraction = 1 [json_name = "fraction"];</code>
@@ -461,7 +461,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How much of the bucket is done, from 0 to 1.
+     * The fraction of the bucket that has been scanned, from 0 to 1.
      * </pre>
      *
      * <code>double fraction = 1 [json_name = "fraction"];</code>
@@ -477,7 +477,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How much of the bucket is done, from 0 to 1.
+     * The fraction of the bucket that has been scanned, from 0 to 1.
      * </pre>
      *
      * <code>double fraction = 1 [json_name = "fraction"];</code>
@@ -493,7 +493,7 @@ private static final long serialVersionUID = 0L;
     private long rows_ ;
     /**
      * <pre>
-     * How many keys were found. With CONTENT_COUNT, too.
+     * The number of keys found. It is also set with `CONTENT_COUNT`.
      * </pre>
      *
      * <code>uint64 rows = 2 [json_name = "rows"];</code>
@@ -505,7 +505,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many keys were found. With CONTENT_COUNT, too.
+     * The number of keys found. It is also set with `CONTENT_COUNT`.
      * </pre>
      *
      * <code>uint64 rows = 2 [json_name = "rows"];</code>
@@ -521,7 +521,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many keys were found. With CONTENT_COUNT, too.
+     * The number of keys found. It is also set with `CONTENT_COUNT`.
      * </pre>
      *
      * <code>uint64 rows = 2 [json_name = "rows"];</code>
@@ -537,7 +537,7 @@ private static final long serialVersionUID = 0L;
     private long bytes_ ;
     /**
      * <pre>
-     * The bytes of these keys, and with CONTENT_VERSIONS of their values, as they are stored.
+     * The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values.
      * </pre>
      *
      * <code>uint64 bytes = 3 [json_name = "bytes"];</code>
@@ -549,7 +549,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bytes of these keys, and with CONTENT_VERSIONS of their values, as they are stored.
+     * The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values.
      * </pre>
      *
      * <code>uint64 bytes = 3 [json_name = "bytes"];</code>
@@ -565,7 +565,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The bytes of these keys, and with CONTENT_VERSIONS of their values, as they are stored.
+     * The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values.
      * </pre>
      *
      * <code>uint64 bytes = 3 [json_name = "bytes"];</code>

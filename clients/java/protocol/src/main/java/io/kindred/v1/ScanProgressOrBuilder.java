@@ -12,7 +12,7 @@ public interface ScanProgressOrBuilder extends
 
   /**
    * <pre>
-   * How much of the bucket is done, from 0 to 1.
+   * The fraction of the bucket that has been scanned, from 0 to 1.
    * </pre>
    *
    * <code>double fraction = 1 [json_name = "fraction"];</code>
@@ -22,7 +22,7 @@ public interface ScanProgressOrBuilder extends
 
   /**
    * <pre>
-   * How many keys were found. With CONTENT_COUNT, too.
+   * The number of keys found. It is also set with `CONTENT_COUNT`.
    * </pre>
    *
    * <code>uint64 rows = 2 [json_name = "rows"];</code>
@@ -32,7 +32,7 @@ public interface ScanProgressOrBuilder extends
 
   /**
    * <pre>
-   * The bytes of these keys, and with CONTENT_VERSIONS of their values, as they are stored.
+   * The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values.
    * </pre>
    *
    * <code>uint64 bytes = 3 [json_name = "bytes"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks for the keys of a range.
+ * A request to list the keys in a range.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ScanRequest}
@@ -56,7 +56,7 @@ private static final long serialVersionUID = 0L;
 
   /**
    * <pre>
-   * What to answer of each key.
+   * What a scan returns for each key.
    * </pre>
    *
    * Protobuf enum {@code kindred.v1.ScanRequest.Content}
@@ -65,7 +65,7 @@ private static final long serialVersionUID = 0L;
       implements com.google.protobuf.ProtocolMessageEnum {
     /**
      * <pre>
-     * KEYS.
+     * The same as `CONTENT_KEYS`.
      * </pre>
      *
      * <code>CONTENT_UNSPECIFIED = 0;</code>
@@ -73,7 +73,7 @@ private static final long serialVersionUID = 0L;
     CONTENT_UNSPECIFIED(0),
     /**
      * <pre>
-     * The key alone.
+     * Returns only the key.
      * </pre>
      *
      * <code>CONTENT_KEYS = 1;</code>
@@ -81,7 +81,7 @@ private static final long serialVersionUID = 0L;
     CONTENT_KEYS(1),
     /**
      * <pre>
-     * What Get answers.
+     * Returns the key and its state, as `Get` does.
      * </pre>
      *
      * <code>CONTENT_VERSIONS = 2;</code>
@@ -89,7 +89,7 @@ private static final long serialVersionUID = 0L;
     CONTENT_VERSIONS(2),
     /**
      * <pre>
-     * Nothing: there are no rows, only ScanResponse.progress.
+     * Returns no rows, only the totals in `ScanResponse.progress`.
      * </pre>
      *
      * <code>CONTENT_COUNT = 3;</code>
@@ -97,8 +97,9 @@ private static final long serialVersionUID = 0L;
     CONTENT_COUNT(3),
     /**
      * <pre>
-     * Each group that has a key with a value, once, with an empty Key.group_key. They come in no useful order. Costs a look for each group, and no
-     * walk over its keys. `range` names only the bucket.
+     * Returns one row, with an empty `Key.group_key`, for each key group that contains a value. The groups are in no
+     * particular order. The scan seeks to each group instead of reading all of its keys. `range` must specify only the
+     * bucket.
      * </pre>
      *
      * <code>CONTENT_GROUPS = 4;</code>
@@ -118,7 +119,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * KEYS.
+     * The same as `CONTENT_KEYS`.
      * </pre>
      *
      * <code>CONTENT_UNSPECIFIED = 0;</code>
@@ -126,7 +127,7 @@ private static final long serialVersionUID = 0L;
     public static final int CONTENT_UNSPECIFIED_VALUE = 0;
     /**
      * <pre>
-     * The key alone.
+     * Returns only the key.
      * </pre>
      *
      * <code>CONTENT_KEYS = 1;</code>
@@ -134,7 +135,7 @@ private static final long serialVersionUID = 0L;
     public static final int CONTENT_KEYS_VALUE = 1;
     /**
      * <pre>
-     * What Get answers.
+     * Returns the key and its state, as `Get` does.
      * </pre>
      *
      * <code>CONTENT_VERSIONS = 2;</code>
@@ -142,7 +143,7 @@ private static final long serialVersionUID = 0L;
     public static final int CONTENT_VERSIONS_VALUE = 2;
     /**
      * <pre>
-     * Nothing: there are no rows, only ScanResponse.progress.
+     * Returns no rows, only the totals in `ScanResponse.progress`.
      * </pre>
      *
      * <code>CONTENT_COUNT = 3;</code>
@@ -150,8 +151,9 @@ private static final long serialVersionUID = 0L;
     public static final int CONTENT_COUNT_VALUE = 3;
     /**
      * <pre>
-     * Each group that has a key with a value, once, with an empty Key.group_key. They come in no useful order. Costs a look for each group, and no
-     * walk over its keys. `range` names only the bucket.
+     * Returns one row, with an empty `Key.group_key`, for each key group that contains a value. The groups are in no
+     * particular order. The scan seeks to each group instead of reading all of its keys. `range` must specify only the
+     * bucket.
      * </pre>
      *
      * <code>CONTENT_GROUPS = 4;</code>
@@ -249,7 +251,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.KeyRange range_;
   /**
    * <pre>
-   * Which keys. Required.
+   * The keys to scan. Required.
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -261,7 +263,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which keys. Required.
+   * The keys to scan. Required.
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -273,7 +275,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which keys. Required.
+   * The keys to scan. Required.
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -287,7 +289,7 @@ private static final long serialVersionUID = 0L;
   private int content_ = 0;
   /**
    * <pre>
-   * What to answer of each key. Default: KEYS.
+   * What to return for each key. Default: `CONTENT_KEYS`.
    * </pre>
    *
    * <code>.kindred.v1.ScanRequest.Content content = 2 [json_name = "content"];</code>
@@ -298,7 +300,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What to answer of each key. Default: KEYS.
+   * What to return for each key. Default: `CONTENT_KEYS`.
    * </pre>
    *
    * <code>.kindred.v1.ScanRequest.Content content = 2 [json_name = "content"];</code>
@@ -313,7 +315,8 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ReadOptions options_;
   /**
    * <pre>
-   * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -325,7 +328,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -337,7 +341,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -351,8 +356,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Where to go on: ScanResponse.resume_token of a scan with the same range, content and direction. At most 2 KiB. Another one:
-   * INVALID_ARGUMENT + RESUME_INVALID. Default: empty, from the start.
+   * The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
+   * range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
+   * which starts at the beginning.
    * </pre>
    *
    * <code>bytes resume_token = 4 [json_name = "resumeToken"];</code>
@@ -367,7 +373,7 @@ private static final long serialVersionUID = 0L;
   private long limit_ = 0L;
   /**
    * <pre>
-   * End after so many rows. Default: 0, no bound.
+   * The maximum number of rows to return. Default: 0, which means no limit.
    * </pre>
    *
    * <code>uint64 limit = 5 [json_name = "limit"];</code>
@@ -382,7 +388,8 @@ private static final long serialVersionUID = 0L;
   private boolean reverse_ = false;
   /**
    * <pre>
-   * Begin with the last key of the range. Only with a group in `range.group`: other keys come in no useful order. Default: false.
+   * Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
+   * ordered. Default: false.
    * </pre>
    *
    * <code>bool reverse = 7 [json_name = "reverse"];</code>
@@ -622,7 +629,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks for the keys of a range.
+   * A request to list the keys in a range.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ScanRequest}
@@ -850,7 +857,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.KeyRange, io.kindred.v1.KeyRange.Builder, io.kindred.v1.KeyRangeOrBuilder> rangeBuilder_;
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to scan. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -861,7 +868,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to scan. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -876,7 +883,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to scan. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -894,7 +901,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to scan. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -912,7 +919,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to scan. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -937,7 +944,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to scan. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -954,7 +961,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to scan. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -966,7 +973,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to scan. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -981,7 +988,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to scan. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -1003,7 +1010,7 @@ private static final long serialVersionUID = 0L;
     private int content_ = 0;
     /**
      * <pre>
-     * What to answer of each key. Default: KEYS.
+     * What to return for each key. Default: `CONTENT_KEYS`.
      * </pre>
      *
      * <code>.kindred.v1.ScanRequest.Content content = 2 [json_name = "content"];</code>
@@ -1014,7 +1021,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to answer of each key. Default: KEYS.
+     * What to return for each key. Default: `CONTENT_KEYS`.
      * </pre>
      *
      * <code>.kindred.v1.ScanRequest.Content content = 2 [json_name = "content"];</code>
@@ -1029,7 +1036,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to answer of each key. Default: KEYS.
+     * What to return for each key. Default: `CONTENT_KEYS`.
      * </pre>
      *
      * <code>.kindred.v1.ScanRequest.Content content = 2 [json_name = "content"];</code>
@@ -1042,7 +1049,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to answer of each key. Default: KEYS.
+     * What to return for each key. Default: `CONTENT_KEYS`.
      * </pre>
      *
      * <code>.kindred.v1.ScanRequest.Content content = 2 [json_name = "content"];</code>
@@ -1059,7 +1066,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to answer of each key. Default: KEYS.
+     * What to return for each key. Default: `CONTENT_KEYS`.
      * </pre>
      *
      * <code>.kindred.v1.ScanRequest.Content content = 2 [json_name = "content"];</code>
@@ -1077,7 +1084,8 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ReadOptions, io.kindred.v1.ReadOptions.Builder, io.kindred.v1.ReadOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -1088,7 +1096,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -1103,7 +1112,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -1121,7 +1131,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -1139,7 +1150,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -1164,7 +1176,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -1181,7 +1194,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -1193,7 +1207,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -1208,7 +1223,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -1230,8 +1246,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Where to go on: ScanResponse.resume_token of a scan with the same range, content and direction. At most 2 KiB. Another one:
-     * INVALID_ARGUMENT + RESUME_INVALID. Default: empty, from the start.
+     * The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
+     * range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
+     * which starts at the beginning.
      * </pre>
      *
      * <code>bytes resume_token = 4 [json_name = "resumeToken"];</code>
@@ -1243,8 +1260,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where to go on: ScanResponse.resume_token of a scan with the same range, content and direction. At most 2 KiB. Another one:
-     * INVALID_ARGUMENT + RESUME_INVALID. Default: empty, from the start.
+     * The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
+     * range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
+     * which starts at the beginning.
      * </pre>
      *
      * <code>bytes resume_token = 4 [json_name = "resumeToken"];</code>
@@ -1260,8 +1278,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Where to go on: ScanResponse.resume_token of a scan with the same range, content and direction. At most 2 KiB. Another one:
-     * INVALID_ARGUMENT + RESUME_INVALID. Default: empty, from the start.
+     * The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
+     * range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
+     * which starts at the beginning.
      * </pre>
      *
      * <code>bytes resume_token = 4 [json_name = "resumeToken"];</code>
@@ -1277,7 +1296,7 @@ private static final long serialVersionUID = 0L;
     private long limit_ ;
     /**
      * <pre>
-     * End after so many rows. Default: 0, no bound.
+     * The maximum number of rows to return. Default: 0, which means no limit.
      * </pre>
      *
      * <code>uint64 limit = 5 [json_name = "limit"];</code>
@@ -1289,7 +1308,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * End after so many rows. Default: 0, no bound.
+     * The maximum number of rows to return. Default: 0, which means no limit.
      * </pre>
      *
      * <code>uint64 limit = 5 [json_name = "limit"];</code>
@@ -1305,7 +1324,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * End after so many rows. Default: 0, no bound.
+     * The maximum number of rows to return. Default: 0, which means no limit.
      * </pre>
      *
      * <code>uint64 limit = 5 [json_name = "limit"];</code>
@@ -1321,7 +1340,8 @@ private static final long serialVersionUID = 0L;
     private boolean reverse_ ;
     /**
      * <pre>
-     * Begin with the last key of the range. Only with a group in `range.group`: other keys come in no useful order. Default: false.
+     * Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
+     * ordered. Default: false.
      * </pre>
      *
      * <code>bool reverse = 7 [json_name = "reverse"];</code>
@@ -1333,7 +1353,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Begin with the last key of the range. Only with a group in `range.group`: other keys come in no useful order. Default: false.
+     * Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
+     * ordered. Default: false.
      * </pre>
      *
      * <code>bool reverse = 7 [json_name = "reverse"];</code>
@@ -1349,7 +1370,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Begin with the last key of the range. Only with a group in `range.group`: other keys come in no useful order. Default: false.
+     * Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
+     * ordered. Default: false.
      * </pre>
      *
      * <code>bool reverse = 7 [json_name = "reverse"];</code>

@@ -12,7 +12,7 @@ public interface ScanRequestOrBuilder extends
 
   /**
    * <pre>
-   * Which keys. Required.
+   * The keys to scan. Required.
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -21,7 +21,7 @@ public interface ScanRequestOrBuilder extends
   boolean hasRange();
   /**
    * <pre>
-   * Which keys. Required.
+   * The keys to scan. Required.
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -30,7 +30,7 @@ public interface ScanRequestOrBuilder extends
   io.kindred.v1.KeyRange getRange();
   /**
    * <pre>
-   * Which keys. Required.
+   * The keys to scan. Required.
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -39,7 +39,7 @@ public interface ScanRequestOrBuilder extends
 
   /**
    * <pre>
-   * What to answer of each key. Default: KEYS.
+   * What to return for each key. Default: `CONTENT_KEYS`.
    * </pre>
    *
    * <code>.kindred.v1.ScanRequest.Content content = 2 [json_name = "content"];</code>
@@ -48,7 +48,7 @@ public interface ScanRequestOrBuilder extends
   int getContentValue();
   /**
    * <pre>
-   * What to answer of each key. Default: KEYS.
+   * What to return for each key. Default: `CONTENT_KEYS`.
    * </pre>
    *
    * <code>.kindred.v1.ScanRequest.Content content = 2 [json_name = "content"];</code>
@@ -58,7 +58,8 @@ public interface ScanRequestOrBuilder extends
 
   /**
    * <pre>
-   * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -67,7 +68,8 @@ public interface ScanRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -76,7 +78,8 @@ public interface ScanRequestOrBuilder extends
   io.kindred.v1.ReadOptions getOptions();
   /**
    * <pre>
-   * How many replicas answer for each key. Without `min_context`, `fallback` and CONFLICT_MODE_FAIL. Default: as the bucket says.
+   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -85,8 +88,9 @@ public interface ScanRequestOrBuilder extends
 
   /**
    * <pre>
-   * Where to go on: ScanResponse.resume_token of a scan with the same range, content and direction. At most 2 KiB. Another one:
-   * INVALID_ARGUMENT + RESUME_INVALID. Default: empty, from the start.
+   * The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
+   * range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
+   * which starts at the beginning.
    * </pre>
    *
    * <code>bytes resume_token = 4 [json_name = "resumeToken"];</code>
@@ -96,7 +100,7 @@ public interface ScanRequestOrBuilder extends
 
   /**
    * <pre>
-   * End after so many rows. Default: 0, no bound.
+   * The maximum number of rows to return. Default: 0, which means no limit.
    * </pre>
    *
    * <code>uint64 limit = 5 [json_name = "limit"];</code>
@@ -106,7 +110,8 @@ public interface ScanRequestOrBuilder extends
 
   /**
    * <pre>
-   * Begin with the last key of the range. Only with a group in `range.group`: other keys come in no useful order. Default: false.
+   * Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
+   * ordered. Default: false.
    * </pre>
    *
    * <code>bool reverse = 7 [json_name = "reverse"];</code>

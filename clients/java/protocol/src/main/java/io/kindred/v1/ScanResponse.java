@@ -7,8 +7,9 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Some of the keys. The stream ends with a message that has `done`, or when there were ScanRequest.limit rows. One that breaks off before, with
- * or without an error, is good as far as it came: go on with the last token.
+ * One page of a scan. The stream ends after a message with `done`, or after `ScanRequest.limit` rows. If it ends
+ * earlier, with or without an error, the rows that you received are valid and you can continue from the last resume
+ * token.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ScanResponse}
@@ -61,7 +62,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.ScanRow> rows_;
   /**
    * <pre>
-   * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -72,7 +73,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -84,7 +85,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -95,7 +96,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -106,7 +107,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -121,7 +122,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Goes on behind the last row of this message. Always set, and valid as long as the cluster lives.
+   * A token that continues the scan after the last row of this message. It is always set and stays valid for the
+   * lifetime of the cluster.
    * </pre>
    *
    * <code>bytes resume_token = 2 [json_name = "resumeToken"];</code>
@@ -136,7 +138,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ScanProgress progress_;
   /**
    * <pre>
-   * What the scan has done, with all parts of it before ScanRequest.resume_token.
+   * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
    * </pre>
    *
    * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -148,7 +150,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What the scan has done, with all parts of it before ScanRequest.resume_token.
+   * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
    * </pre>
    *
    * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -160,7 +162,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What the scan has done, with all parts of it before ScanRequest.resume_token.
+   * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
    * </pre>
    *
    * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -174,7 +176,7 @@ private static final long serialVersionUID = 0L;
   private boolean done_ = false;
   /**
    * <pre>
-   * The range is finished.
+   * Whether the scan has reached the end of the range.
    * </pre>
    *
    * <code>bool done = 4 [json_name = "done"];</code>
@@ -394,8 +396,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Some of the keys. The stream ends with a message that has `done`, or when there were ScanRequest.limit rows. One that breaks off before, with
-   * or without an error, is good as far as it came: go on with the last token.
+   * One page of a scan. The stream ends after a message with `done`, or after `ScanRequest.limit` rows. If it ends
+   * earlier, with or without an error, the rows that you received are valid and you can continue from the last resume
+   * token.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ScanResponse}
@@ -646,7 +649,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -660,7 +663,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -674,7 +677,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -688,7 +691,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -707,7 +710,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -725,7 +728,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -743,7 +746,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -762,7 +765,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -780,7 +783,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -798,7 +801,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -817,7 +820,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -834,7 +837,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -851,7 +854,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -862,7 +865,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -876,7 +879,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -891,7 +894,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -902,7 +905,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -914,7 +917,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -941,7 +944,8 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Goes on behind the last row of this message. Always set, and valid as long as the cluster lives.
+     * A token that continues the scan after the last row of this message. It is always set and stays valid for the
+     * lifetime of the cluster.
      * </pre>
      *
      * <code>bytes resume_token = 2 [json_name = "resumeToken"];</code>
@@ -953,7 +957,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Goes on behind the last row of this message. Always set, and valid as long as the cluster lives.
+     * A token that continues the scan after the last row of this message. It is always set and stays valid for the
+     * lifetime of the cluster.
      * </pre>
      *
      * <code>bytes resume_token = 2 [json_name = "resumeToken"];</code>
@@ -969,7 +974,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Goes on behind the last row of this message. Always set, and valid as long as the cluster lives.
+     * A token that continues the scan after the last row of this message. It is always set and stays valid for the
+     * lifetime of the cluster.
      * </pre>
      *
      * <code>bytes resume_token = 2 [json_name = "resumeToken"];</code>
@@ -987,7 +993,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ScanProgress, io.kindred.v1.ScanProgress.Builder, io.kindred.v1.ScanProgressOrBuilder> progressBuilder_;
     /**
      * <pre>
-     * What the scan has done, with all parts of it before ScanRequest.resume_token.
+     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -998,7 +1004,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the scan has done, with all parts of it before ScanRequest.resume_token.
+     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1013,7 +1019,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the scan has done, with all parts of it before ScanRequest.resume_token.
+     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1031,7 +1037,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the scan has done, with all parts of it before ScanRequest.resume_token.
+     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1049,7 +1055,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the scan has done, with all parts of it before ScanRequest.resume_token.
+     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1074,7 +1080,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the scan has done, with all parts of it before ScanRequest.resume_token.
+     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1091,7 +1097,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the scan has done, with all parts of it before ScanRequest.resume_token.
+     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1103,7 +1109,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the scan has done, with all parts of it before ScanRequest.resume_token.
+     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1118,7 +1124,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the scan has done, with all parts of it before ScanRequest.resume_token.
+     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1140,7 +1146,7 @@ private static final long serialVersionUID = 0L;
     private boolean done_ ;
     /**
      * <pre>
-     * The range is finished.
+     * Whether the scan has reached the end of the range.
      * </pre>
      *
      * <code>bool done = 4 [json_name = "done"];</code>
@@ -1152,7 +1158,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The range is finished.
+     * Whether the scan has reached the end of the range.
      * </pre>
      *
      * <code>bool done = 4 [json_name = "done"];</code>
@@ -1168,7 +1174,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The range is finished.
+     * Whether the scan has reached the end of the range.
      * </pre>
      *
      * <code>bool done = 4 [json_name = "done"];</code>

@@ -12,7 +12,7 @@ public interface ScanResponseOrBuilder extends
 
   /**
    * <pre>
-   * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -21,7 +21,7 @@ public interface ScanResponseOrBuilder extends
       getRowsList();
   /**
    * <pre>
-   * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -29,7 +29,7 @@ public interface ScanResponseOrBuilder extends
   io.kindred.v1.ScanRow getRows(int index);
   /**
    * <pre>
-   * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -37,7 +37,7 @@ public interface ScanResponseOrBuilder extends
   int getRowsCount();
   /**
    * <pre>
-   * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -46,7 +46,7 @@ public interface ScanResponseOrBuilder extends
       getRowsOrBuilderList();
   /**
    * <pre>
-   * At most 256 KiB, or one larger row. May be empty: the message then only tells how far the scan is.
+   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -56,7 +56,8 @@ public interface ScanResponseOrBuilder extends
 
   /**
    * <pre>
-   * Goes on behind the last row of this message. Always set, and valid as long as the cluster lives.
+   * A token that continues the scan after the last row of this message. It is always set and stays valid for the
+   * lifetime of the cluster.
    * </pre>
    *
    * <code>bytes resume_token = 2 [json_name = "resumeToken"];</code>
@@ -66,7 +67,7 @@ public interface ScanResponseOrBuilder extends
 
   /**
    * <pre>
-   * What the scan has done, with all parts of it before ScanRequest.resume_token.
+   * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
    * </pre>
    *
    * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -75,7 +76,7 @@ public interface ScanResponseOrBuilder extends
   boolean hasProgress();
   /**
    * <pre>
-   * What the scan has done, with all parts of it before ScanRequest.resume_token.
+   * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
    * </pre>
    *
    * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -84,7 +85,7 @@ public interface ScanResponseOrBuilder extends
   io.kindred.v1.ScanProgress getProgress();
   /**
    * <pre>
-   * What the scan has done, with all parts of it before ScanRequest.resume_token.
+   * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
    * </pre>
    *
    * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -93,7 +94,7 @@ public interface ScanResponseOrBuilder extends
 
   /**
    * <pre>
-   * The range is finished.
+   * Whether the scan has reached the end of the range.
    * </pre>
    *
    * <code>bool done = 4 [json_name = "done"];</code>

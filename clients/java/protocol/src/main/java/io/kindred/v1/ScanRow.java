@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * One key that has a value. Deleted and expired keys are no rows.
+ * One key that has a value. Scans skip deleted and expired keys.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ScanRow}
@@ -95,7 +95,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.GetResponse result_;
   /**
    * <pre>
-   * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+   * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -107,7 +107,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+   * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -119,7 +119,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+   * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -313,7 +313,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One key that has a value. Deleted and expired keys are no rows.
+   * One key that has a value. Scans skip deleted and expired keys.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ScanRow}
@@ -648,7 +648,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.GetResponse, io.kindred.v1.GetResponse.Builder, io.kindred.v1.GetResponseOrBuilder> resultBuilder_;
     /**
      * <pre>
-     * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+     * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -659,7 +659,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+     * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -674,7 +674,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+     * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -692,7 +692,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+     * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -710,7 +710,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+     * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -735,7 +735,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+     * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -752,7 +752,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+     * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -764,7 +764,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+     * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -779,7 +779,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+     * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
      * </pre>
      *
      * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>

@@ -39,7 +39,7 @@ public interface ScanRowOrBuilder extends
 
   /**
    * <pre>
-   * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+   * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -48,7 +48,7 @@ public interface ScanRowOrBuilder extends
   boolean hasResult();
   /**
    * <pre>
-   * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+   * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>
@@ -57,7 +57,7 @@ public interface ScanRowOrBuilder extends
   io.kindred.v1.GetResponse getResult();
   /**
    * <pre>
-   * With CONTENT_VERSIONS: what Get answers, without a report. Else unset.
+   * The state of the key as `Get` returns it, but without a report. It is set only with `CONTENT_VERSIONS`.
    * </pre>
    *
    * <code>.kindred.v1.GetResponse result = 2 [json_name = "result"];</code>

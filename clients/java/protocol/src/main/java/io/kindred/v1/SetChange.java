@@ -7,7 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Members to remove and to add, 1 to 1,024 bytes each. One that is in both lists is there afterwards, except in a `once_set`.
+ * The members to add to and remove from a set. Each member is 1 to 1,024 bytes. A member that appears in both lists
+ * ends up in the set, except in a `once_set`.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.SetChange}
@@ -60,7 +61,7 @@ private static final long serialVersionUID = 0L;
       emptyList(com.google.protobuf.ByteString.class);
   /**
    * <pre>
-   * Members to add.
+   * The members to add.
    * </pre>
    *
    * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -73,7 +74,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Members to add.
+   * The members to add.
    * </pre>
    *
    * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -84,7 +85,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Members to add.
+   * The members to add.
    * </pre>
    *
    * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -101,7 +102,7 @@ private static final long serialVersionUID = 0L;
       emptyList(com.google.protobuf.ByteString.class);
   /**
    * <pre>
-   * Members to remove.
+   * The members to remove.
    * </pre>
    *
    * <code>repeated bytes remove = 2 [json_name = "remove"];</code>
@@ -114,7 +115,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Members to remove.
+   * The members to remove.
    * </pre>
    *
    * <code>repeated bytes remove = 2 [json_name = "remove"];</code>
@@ -125,7 +126,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Members to remove.
+   * The members to remove.
    * </pre>
    *
    * <code>repeated bytes remove = 2 [json_name = "remove"];</code>
@@ -324,7 +325,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Members to remove and to add, 1 to 1,024 bytes each. One that is in both lists is there afterwards, except in a `once_set`.
+   * The members to add to and remove from a set. Each member is 1 to 1,024 bytes. A member that appears in both lists
+   * ends up in the set, except in a `once_set`.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.SetChange}
@@ -501,7 +503,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to add.
+     * The members to add.
      * </pre>
      *
      * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -514,7 +516,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to add.
+     * The members to add.
      * </pre>
      *
      * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -525,7 +527,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to add.
+     * The members to add.
      * </pre>
      *
      * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -537,7 +539,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to add.
+     * The members to add.
      * </pre>
      *
      * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -556,7 +558,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to add.
+     * The members to add.
      * </pre>
      *
      * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -573,7 +575,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to add.
+     * The members to add.
      * </pre>
      *
      * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -591,7 +593,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to add.
+     * The members to add.
      * </pre>
      *
      * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -613,7 +615,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to remove.
+     * The members to remove.
      * </pre>
      *
      * <code>repeated bytes remove = 2 [json_name = "remove"];</code>
@@ -626,7 +628,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to remove.
+     * The members to remove.
      * </pre>
      *
      * <code>repeated bytes remove = 2 [json_name = "remove"];</code>
@@ -637,7 +639,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to remove.
+     * The members to remove.
      * </pre>
      *
      * <code>repeated bytes remove = 2 [json_name = "remove"];</code>
@@ -649,7 +651,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to remove.
+     * The members to remove.
      * </pre>
      *
      * <code>repeated bytes remove = 2 [json_name = "remove"];</code>
@@ -668,7 +670,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to remove.
+     * The members to remove.
      * </pre>
      *
      * <code>repeated bytes remove = 2 [json_name = "remove"];</code>
@@ -685,7 +687,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to remove.
+     * The members to remove.
      * </pre>
      *
      * <code>repeated bytes remove = 2 [json_name = "remove"];</code>
@@ -703,7 +705,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Members to remove.
+     * The members to remove.
      * </pre>
      *
      * <code>repeated bytes remove = 2 [json_name = "remove"];</code>

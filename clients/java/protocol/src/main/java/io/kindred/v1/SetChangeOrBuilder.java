@@ -12,7 +12,7 @@ public interface SetChangeOrBuilder extends
 
   /**
    * <pre>
-   * Members to add.
+   * The members to add.
    * </pre>
    *
    * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -21,7 +21,7 @@ public interface SetChangeOrBuilder extends
   java.util.List<com.google.protobuf.ByteString> getAddList();
   /**
    * <pre>
-   * Members to add.
+   * The members to add.
    * </pre>
    *
    * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -30,7 +30,7 @@ public interface SetChangeOrBuilder extends
   int getAddCount();
   /**
    * <pre>
-   * Members to add.
+   * The members to add.
    * </pre>
    *
    * <code>repeated bytes add = 1 [json_name = "add"];</code>
@@ -41,7 +41,7 @@ public interface SetChangeOrBuilder extends
 
   /**
    * <pre>
-   * Members to remove.
+   * The members to remove.
    * </pre>
    *
    * <code>repeated bytes remove = 2 [json_name = "remove"];</code>
@@ -50,7 +50,7 @@ public interface SetChangeOrBuilder extends
   java.util.List<com.google.protobuf.ByteString> getRemoveList();
   /**
    * <pre>
-   * Members to remove.
+   * The members to remove.
    * </pre>
    *
    * <code>repeated bytes remove = 2 [json_name = "remove"];</code>
@@ -59,7 +59,7 @@ public interface SetChangeOrBuilder extends
   int getRemoveCount();
   /**
    * <pre>
-   * Members to remove.
+   * The members to remove.
    * </pre>
    *
    * <code>repeated bytes remove = 2 [json_name = "remove"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks to delete keys.
+ * A request to delete a range of keys.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.StartDeleteRequest}
@@ -57,7 +57,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.KeyRange range_;
   /**
    * <pre>
-   * Which keys. Required.
+   * The keys to delete. Required.
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -69,7 +69,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which keys. Required.
+   * The keys to delete. Required.
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -81,7 +81,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which keys. Required.
+   * The keys to delete. Required.
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -95,7 +95,8 @@ private static final long serialVersionUID = 0L;
   private boolean wholeBucket_ = false;
   /**
    * <pre>
-   * Must be true if the range has no group, prefix, start or end; an empty group is none. Default: false.
+   * Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
+   * start or end. An empty group counts as no group. Default: false.
    * </pre>
    *
    * <code>bool whole_bucket = 2 [json_name = "wholeBucket"];</code>
@@ -110,7 +111,7 @@ private static final long serialVersionUID = 0L;
   private boolean dryRun_ = false;
   /**
    * <pre>
-   * Count the keys, and delete none. Default: false.
+   * Whether to only count the keys without deleting them. Default: false.
    * </pre>
    *
    * <code>bool dry_run = 3 [json_name = "dryRun"];</code>
@@ -125,7 +126,7 @@ private static final long serialVersionUID = 0L;
   private int keysPerSecondMax_ = 0;
   /**
    * <pre>
-   * Delete at most so many keys a second. 0: the node's setting.
+   * The maximum number of keys to delete per second. Default: 0, which uses the node's setting.
    * </pre>
    *
    * <code>uint32 keys_per_second_max = 4 [json_name = "keysPerSecondMax"];</code>
@@ -140,8 +141,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Timestamp writtenBefore_;
   /**
    * <pre>
-   * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-   * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+   * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -153,8 +154,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-   * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+   * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -166,8 +167,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-   * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+   * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -396,7 +397,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks to delete keys.
+   * A request to delete a range of keys.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.StartDeleteRequest}
@@ -612,7 +613,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.KeyRange, io.kindred.v1.KeyRange.Builder, io.kindred.v1.KeyRangeOrBuilder> rangeBuilder_;
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -623,7 +624,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -638,7 +639,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -656,7 +657,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -674,7 +675,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -699,7 +700,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -716,7 +717,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -728,7 +729,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -743,7 +744,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which keys. Required.
+     * The keys to delete. Required.
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -765,7 +766,8 @@ private static final long serialVersionUID = 0L;
     private boolean wholeBucket_ ;
     /**
      * <pre>
-     * Must be true if the range has no group, prefix, start or end; an empty group is none. Default: false.
+     * Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
+     * start or end. An empty group counts as no group. Default: false.
      * </pre>
      *
      * <code>bool whole_bucket = 2 [json_name = "wholeBucket"];</code>
@@ -777,7 +779,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Must be true if the range has no group, prefix, start or end; an empty group is none. Default: false.
+     * Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
+     * start or end. An empty group counts as no group. Default: false.
      * </pre>
      *
      * <code>bool whole_bucket = 2 [json_name = "wholeBucket"];</code>
@@ -793,7 +796,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Must be true if the range has no group, prefix, start or end; an empty group is none. Default: false.
+     * Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
+     * start or end. An empty group counts as no group. Default: false.
      * </pre>
      *
      * <code>bool whole_bucket = 2 [json_name = "wholeBucket"];</code>
@@ -809,7 +813,7 @@ private static final long serialVersionUID = 0L;
     private boolean dryRun_ ;
     /**
      * <pre>
-     * Count the keys, and delete none. Default: false.
+     * Whether to only count the keys without deleting them. Default: false.
      * </pre>
      *
      * <code>bool dry_run = 3 [json_name = "dryRun"];</code>
@@ -821,7 +825,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Count the keys, and delete none. Default: false.
+     * Whether to only count the keys without deleting them. Default: false.
      * </pre>
      *
      * <code>bool dry_run = 3 [json_name = "dryRun"];</code>
@@ -837,7 +841,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Count the keys, and delete none. Default: false.
+     * Whether to only count the keys without deleting them. Default: false.
      * </pre>
      *
      * <code>bool dry_run = 3 [json_name = "dryRun"];</code>
@@ -853,7 +857,7 @@ private static final long serialVersionUID = 0L;
     private int keysPerSecondMax_ ;
     /**
      * <pre>
-     * Delete at most so many keys a second. 0: the node's setting.
+     * The maximum number of keys to delete per second. Default: 0, which uses the node's setting.
      * </pre>
      *
      * <code>uint32 keys_per_second_max = 4 [json_name = "keysPerSecondMax"];</code>
@@ -865,7 +869,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete at most so many keys a second. 0: the node's setting.
+     * The maximum number of keys to delete per second. Default: 0, which uses the node's setting.
      * </pre>
      *
      * <code>uint32 keys_per_second_max = 4 [json_name = "keysPerSecondMax"];</code>
@@ -881,7 +885,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Delete at most so many keys a second. 0: the node's setting.
+     * The maximum number of keys to delete per second. Default: 0, which uses the node's setting.
      * </pre>
      *
      * <code>uint32 keys_per_second_max = 4 [json_name = "keysPerSecondMax"];</code>
@@ -899,8 +903,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Timestamp, com.google.protobuf.Timestamp.Builder, com.google.protobuf.TimestampOrBuilder> writtenBeforeBuilder_;
     /**
      * <pre>
-     * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-     * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+     * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -911,8 +915,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-     * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+     * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -927,8 +931,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-     * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+     * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -946,8 +950,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-     * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+     * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -965,8 +969,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-     * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+     * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -991,8 +995,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-     * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+     * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -1009,8 +1013,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-     * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+     * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -1022,8 +1026,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-     * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+     * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -1038,8 +1042,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-     * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+     * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>

@@ -12,7 +12,7 @@ public interface StartDeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * Which keys. Required.
+   * The keys to delete. Required.
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -21,7 +21,7 @@ public interface StartDeleteRequestOrBuilder extends
   boolean hasRange();
   /**
    * <pre>
-   * Which keys. Required.
+   * The keys to delete. Required.
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -30,7 +30,7 @@ public interface StartDeleteRequestOrBuilder extends
   io.kindred.v1.KeyRange getRange();
   /**
    * <pre>
-   * Which keys. Required.
+   * The keys to delete. Required.
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 1 [json_name = "range"];</code>
@@ -39,7 +39,8 @@ public interface StartDeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * Must be true if the range has no group, prefix, start or end; an empty group is none. Default: false.
+   * Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
+   * start or end. An empty group counts as no group. Default: false.
    * </pre>
    *
    * <code>bool whole_bucket = 2 [json_name = "wholeBucket"];</code>
@@ -49,7 +50,7 @@ public interface StartDeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * Count the keys, and delete none. Default: false.
+   * Whether to only count the keys without deleting them. Default: false.
    * </pre>
    *
    * <code>bool dry_run = 3 [json_name = "dryRun"];</code>
@@ -59,7 +60,7 @@ public interface StartDeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * Delete at most so many keys a second. 0: the node's setting.
+   * The maximum number of keys to delete per second. Default: 0, which uses the node's setting.
    * </pre>
    *
    * <code>uint32 keys_per_second_max = 4 [json_name = "keysPerSecondMax"];</code>
@@ -69,8 +70,8 @@ public interface StartDeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-   * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+   * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -79,8 +80,8 @@ public interface StartDeleteRequestOrBuilder extends
   boolean hasWrittenBefore();
   /**
    * <pre>
-   * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-   * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+   * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -89,8 +90,8 @@ public interface StartDeleteRequestOrBuilder extends
   com.google.protobuf.Timestamp getWrittenBefore();
   /**
    * <pre>
-   * Leave keys that were written then or later. Whoever starts a deletion again that did not end gives the first one's
-   * LongRunning.started_at, so that keys which were written since stay. Unset: none are left for that.
+   * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>

@@ -12,7 +12,7 @@ public interface StartDeleteResponseOrBuilder extends
 
   /**
    * <pre>
-   * The operation.
+   * The new operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -21,7 +21,7 @@ public interface StartDeleteResponseOrBuilder extends
   boolean hasOperation();
   /**
    * <pre>
-   * The operation.
+   * The new operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -30,7 +30,7 @@ public interface StartDeleteResponseOrBuilder extends
   io.kindred.v1.LongRunning getOperation();
   /**
    * <pre>
-   * The operation.
+   * The new operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>

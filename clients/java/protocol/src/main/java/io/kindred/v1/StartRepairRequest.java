@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks for a repair.
+ * A request to start a repair.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.StartRepairRequest}
@@ -58,7 +58,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object bucket_ = "";
   /**
    * <pre>
-   * Only this bucket. Empty: all.
+   * The bucket to repair. Default: all buckets.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -79,7 +79,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Only this bucket. Empty: all.
+   * The bucket to repair. Default: all buckets.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -104,7 +104,7 @@ private static final long serialVersionUID = 0L;
   private boolean dryRun_ = false;
   /**
    * <pre>
-   * Count differences, and change nothing.
+   * Whether to only count the differences without repairing them.
    * </pre>
    *
    * <code>bool dry_run = 2 [json_name = "dryRun"];</code>
@@ -119,7 +119,7 @@ private static final long serialVersionUID = 0L;
   private long bytesPerSecondMax_ = 0L;
   /**
    * <pre>
-   * Send and receive at most so many bytes a second. 0: the node's setting.
+   * The maximum number of bytes to send and receive per second. Default: 0, which uses the node's setting.
    * </pre>
    *
    * <code>uint64 bytes_per_second_max = 3 [json_name = "bytesPerSecondMax"];</code>
@@ -316,7 +316,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks for a repair.
+   * A request to start a repair.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.StartRepairRequest}
@@ -481,7 +481,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object bucket_ = "";
     /**
      * <pre>
-     * Only this bucket. Empty: all.
+     * The bucket to repair. Default: all buckets.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -501,7 +501,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only this bucket. Empty: all.
+     * The bucket to repair. Default: all buckets.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -522,7 +522,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only this bucket. Empty: all.
+     * The bucket to repair. Default: all buckets.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -539,7 +539,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only this bucket. Empty: all.
+     * The bucket to repair. Default: all buckets.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -553,7 +553,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Only this bucket. Empty: all.
+     * The bucket to repair. Default: all buckets.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -573,7 +573,7 @@ private static final long serialVersionUID = 0L;
     private boolean dryRun_ ;
     /**
      * <pre>
-     * Count differences, and change nothing.
+     * Whether to only count the differences without repairing them.
      * </pre>
      *
      * <code>bool dry_run = 2 [json_name = "dryRun"];</code>
@@ -585,7 +585,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Count differences, and change nothing.
+     * Whether to only count the differences without repairing them.
      * </pre>
      *
      * <code>bool dry_run = 2 [json_name = "dryRun"];</code>
@@ -601,7 +601,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Count differences, and change nothing.
+     * Whether to only count the differences without repairing them.
      * </pre>
      *
      * <code>bool dry_run = 2 [json_name = "dryRun"];</code>
@@ -617,7 +617,7 @@ private static final long serialVersionUID = 0L;
     private long bytesPerSecondMax_ ;
     /**
      * <pre>
-     * Send and receive at most so many bytes a second. 0: the node's setting.
+     * The maximum number of bytes to send and receive per second. Default: 0, which uses the node's setting.
      * </pre>
      *
      * <code>uint64 bytes_per_second_max = 3 [json_name = "bytesPerSecondMax"];</code>
@@ -629,7 +629,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Send and receive at most so many bytes a second. 0: the node's setting.
+     * The maximum number of bytes to send and receive per second. Default: 0, which uses the node's setting.
      * </pre>
      *
      * <code>uint64 bytes_per_second_max = 3 [json_name = "bytesPerSecondMax"];</code>
@@ -645,7 +645,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Send and receive at most so many bytes a second. 0: the node's setting.
+     * The maximum number of bytes to send and receive per second. Default: 0, which uses the node's setting.
      * </pre>
      *
      * <code>uint64 bytes_per_second_max = 3 [json_name = "bytesPerSecondMax"];</code>

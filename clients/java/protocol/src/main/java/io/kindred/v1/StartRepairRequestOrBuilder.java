@@ -12,7 +12,7 @@ public interface StartRepairRequestOrBuilder extends
 
   /**
    * <pre>
-   * Only this bucket. Empty: all.
+   * The bucket to repair. Default: all buckets.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -21,7 +21,7 @@ public interface StartRepairRequestOrBuilder extends
   java.lang.String getBucket();
   /**
    * <pre>
-   * Only this bucket. Empty: all.
+   * The bucket to repair. Default: all buckets.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -32,7 +32,7 @@ public interface StartRepairRequestOrBuilder extends
 
   /**
    * <pre>
-   * Count differences, and change nothing.
+   * Whether to only count the differences without repairing them.
    * </pre>
    *
    * <code>bool dry_run = 2 [json_name = "dryRun"];</code>
@@ -42,7 +42,7 @@ public interface StartRepairRequestOrBuilder extends
 
   /**
    * <pre>
-   * Send and receive at most so many bytes a second. 0: the node's setting.
+   * The maximum number of bytes to send and receive per second. Default: 0, which uses the node's setting.
    * </pre>
    *
    * <code>uint64 bytes_per_second_max = 3 [json_name = "bytesPerSecondMax"];</code>

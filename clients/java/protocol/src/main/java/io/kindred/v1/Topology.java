@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The cluster.
+ * The nodes of a cluster.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Topology}
@@ -60,7 +60,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object clusterId_ = "";
   /**
    * <pre>
-   * The cluster's name in the configuration.
+   * The name of the cluster from its configuration.
    * </pre>
    *
    * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -81,7 +81,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The cluster's name in the configuration.
+   * The name of the cluster from its configuration.
    * </pre>
    *
    * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -106,7 +106,7 @@ private static final long serialVersionUID = 0L;
   private long epoch_ = 0L;
   /**
    * <pre>
-   * The version of the layout: which node owns what. Grows with every change.
+   * The map version, which increases with every change to the cluster map.
    * </pre>
    *
    * <code>uint64 epoch = 2 [json_name = "epoch"];</code>
@@ -122,8 +122,9 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object hash_ = "";
   /**
    * <pre>
-   * How a key becomes a token, exactly, so that any language can compute it: "xxh64" with seed 0 of the
-   * bucket, a zero byte, the key.
+   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
+   * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
+   * one byte, and the group.
    * </pre>
    *
    * <code>string hash = 3 [json_name = "hash"];</code>
@@ -144,8 +145,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How a key becomes a token, exactly, so that any language can compute it: "xxh64" with seed 0 of the
-   * bucket, a zero byte, the key.
+   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
+   * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
+   * one byte, and the group.
    * </pre>
    *
    * <code>string hash = 3 [json_name = "hash"];</code>
@@ -171,7 +173,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Node> nodes_;
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -182,7 +184,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -194,7 +196,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -205,7 +207,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -216,7 +218,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -429,7 +431,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The cluster.
+   * The nodes of a cluster.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Topology}
@@ -655,7 +657,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object clusterId_ = "";
     /**
      * <pre>
-     * The cluster's name in the configuration.
+     * The name of the cluster from its configuration.
      * </pre>
      *
      * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -675,7 +677,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cluster's name in the configuration.
+     * The name of the cluster from its configuration.
      * </pre>
      *
      * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -696,7 +698,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cluster's name in the configuration.
+     * The name of the cluster from its configuration.
      * </pre>
      *
      * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -713,7 +715,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cluster's name in the configuration.
+     * The name of the cluster from its configuration.
      * </pre>
      *
      * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -727,7 +729,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cluster's name in the configuration.
+     * The name of the cluster from its configuration.
      * </pre>
      *
      * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -747,7 +749,7 @@ private static final long serialVersionUID = 0L;
     private long epoch_ ;
     /**
      * <pre>
-     * The version of the layout: which node owns what. Grows with every change.
+     * The map version, which increases with every change to the cluster map.
      * </pre>
      *
      * <code>uint64 epoch = 2 [json_name = "epoch"];</code>
@@ -759,7 +761,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The version of the layout: which node owns what. Grows with every change.
+     * The map version, which increases with every change to the cluster map.
      * </pre>
      *
      * <code>uint64 epoch = 2 [json_name = "epoch"];</code>
@@ -775,7 +777,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The version of the layout: which node owns what. Grows with every change.
+     * The map version, which increases with every change to the cluster map.
      * </pre>
      *
      * <code>uint64 epoch = 2 [json_name = "epoch"];</code>
@@ -791,8 +793,9 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object hash_ = "";
     /**
      * <pre>
-     * How a key becomes a token, exactly, so that any language can compute it: "xxh64" with seed 0 of the
-     * bucket, a zero byte, the key.
+     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
+     * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
+     * one byte, and the group.
      * </pre>
      *
      * <code>string hash = 3 [json_name = "hash"];</code>
@@ -812,8 +815,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How a key becomes a token, exactly, so that any language can compute it: "xxh64" with seed 0 of the
-     * bucket, a zero byte, the key.
+     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
+     * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
+     * one byte, and the group.
      * </pre>
      *
      * <code>string hash = 3 [json_name = "hash"];</code>
@@ -834,8 +838,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How a key becomes a token, exactly, so that any language can compute it: "xxh64" with seed 0 of the
-     * bucket, a zero byte, the key.
+     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
+     * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
+     * one byte, and the group.
      * </pre>
      *
      * <code>string hash = 3 [json_name = "hash"];</code>
@@ -852,8 +857,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How a key becomes a token, exactly, so that any language can compute it: "xxh64" with seed 0 of the
-     * bucket, a zero byte, the key.
+     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
+     * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
+     * one byte, and the group.
      * </pre>
      *
      * <code>string hash = 3 [json_name = "hash"];</code>
@@ -867,8 +873,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How a key becomes a token, exactly, so that any language can compute it: "xxh64" with seed 0 of the
-     * bucket, a zero byte, the key.
+     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
+     * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
+     * one byte, and the group.
      * </pre>
      *
      * <code>string hash = 3 [json_name = "hash"];</code>
@@ -899,7 +906,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -913,7 +920,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -927,7 +934,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -941,7 +948,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -960,7 +967,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -978,7 +985,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -996,7 +1003,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -1015,7 +1022,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -1033,7 +1040,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -1051,7 +1058,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -1070,7 +1077,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -1087,7 +1094,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -1104,7 +1111,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -1115,7 +1122,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -1129,7 +1136,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -1144,7 +1151,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -1155,7 +1162,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -1167,7 +1174,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by id.
+     * All nodes, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>

@@ -12,7 +12,7 @@ public interface TopologyOrBuilder extends
 
   /**
    * <pre>
-   * The cluster's name in the configuration.
+   * The name of the cluster from its configuration.
    * </pre>
    *
    * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -21,7 +21,7 @@ public interface TopologyOrBuilder extends
   java.lang.String getClusterId();
   /**
    * <pre>
-   * The cluster's name in the configuration.
+   * The name of the cluster from its configuration.
    * </pre>
    *
    * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -32,7 +32,7 @@ public interface TopologyOrBuilder extends
 
   /**
    * <pre>
-   * The version of the layout: which node owns what. Grows with every change.
+   * The map version, which increases with every change to the cluster map.
    * </pre>
    *
    * <code>uint64 epoch = 2 [json_name = "epoch"];</code>
@@ -42,8 +42,9 @@ public interface TopologyOrBuilder extends
 
   /**
    * <pre>
-   * How a key becomes a token, exactly, so that any language can compute it: "xxh64" with seed 0 of the
-   * bucket, a zero byte, the key.
+   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
+   * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
+   * one byte, and the group.
    * </pre>
    *
    * <code>string hash = 3 [json_name = "hash"];</code>
@@ -52,8 +53,9 @@ public interface TopologyOrBuilder extends
   java.lang.String getHash();
   /**
    * <pre>
-   * How a key becomes a token, exactly, so that any language can compute it: "xxh64" with seed 0 of the
-   * bucket, a zero byte, the key.
+   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
+   * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
+   * one byte, and the group.
    * </pre>
    *
    * <code>string hash = 3 [json_name = "hash"];</code>
@@ -64,7 +66,7 @@ public interface TopologyOrBuilder extends
 
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -73,7 +75,7 @@ public interface TopologyOrBuilder extends
       getNodesList();
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -81,7 +83,7 @@ public interface TopologyOrBuilder extends
   io.kindred.v1.Node getNodes(int index);
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -89,7 +91,7 @@ public interface TopologyOrBuilder extends
   int getNodesCount();
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>
@@ -98,7 +100,7 @@ public interface TopologyOrBuilder extends
       getNodesOrBuilderList();
   /**
    * <pre>
-   * All nodes, sorted by id.
+   * All nodes, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.Node nodes = 4 [json_name = "nodes"];</code>

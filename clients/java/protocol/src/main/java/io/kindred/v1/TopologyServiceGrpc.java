@@ -4,7 +4,7 @@ import static io.grpc.MethodDescriptor.generateFullMethodName;
 
 /**
  * <pre>
- * Shows the nodes of the cluster and where keys live, as the answering node sees it.
+ * Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
  * </pre>
  */
 @io.grpc.stub.annotations.GrpcGenerated
@@ -200,14 +200,14 @@ public final class TopologyServiceGrpc {
 
   /**
    * <pre>
-   * Shows the nodes of the cluster and where keys live, as the answering node sees it.
+   * Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
    * </pre>
    */
   public interface AsyncService {
 
     /**
      * <pre>
-     * Shows all nodes.
+     * Returns all nodes.
      * </pre>
      */
     default void getTopology(io.kindred.v1.GetTopologyRequest request,
@@ -217,8 +217,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows all nodes at once, and again whenever the answering node sees one of them change. The stream ends only with
-     * the client, or with UNAVAILABLE when the node shuts down.
+     * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
+     * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
      * </pre>
      */
     default void watchTopology(io.kindred.v1.WatchTopologyRequest request,
@@ -228,7 +228,7 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Tells which nodes keep a key. The key need not exist.
+     * Returns the nodes that store a key. The key doesn't have to exist.
      * </pre>
      */
     default void locate(io.kindred.v1.LocateRequest request,
@@ -238,8 +238,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows the whole table of homes of a bucket, for clients that send each key to one of its replicas themselves. Asked
-     * once, and again when the topology_epoch of a report differs.
+     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
+     * table once, and again whenever a read or write report has a different `topology_epoch`.
      * </pre>
      */
     default void getPlacement(io.kindred.v1.GetPlacementRequest request,
@@ -251,7 +251,7 @@ public final class TopologyServiceGrpc {
   /**
    * Base class for the server implementation of the service TopologyService.
    * <pre>
-   * Shows the nodes of the cluster and where keys live, as the answering node sees it.
+   * Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
    * </pre>
    */
   public static abstract class TopologyServiceImplBase
@@ -265,7 +265,7 @@ public final class TopologyServiceGrpc {
   /**
    * A stub to allow clients to do asynchronous rpc calls to service TopologyService.
    * <pre>
-   * Shows the nodes of the cluster and where keys live, as the answering node sees it.
+   * Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
    * </pre>
    */
   public static final class TopologyServiceStub
@@ -283,7 +283,7 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows all nodes.
+     * Returns all nodes.
      * </pre>
      */
     public void getTopology(io.kindred.v1.GetTopologyRequest request,
@@ -294,8 +294,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows all nodes at once, and again whenever the answering node sees one of them change. The stream ends only with
-     * the client, or with UNAVAILABLE when the node shuts down.
+     * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
+     * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
      * </pre>
      */
     public void watchTopology(io.kindred.v1.WatchTopologyRequest request,
@@ -306,7 +306,7 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Tells which nodes keep a key. The key need not exist.
+     * Returns the nodes that store a key. The key doesn't have to exist.
      * </pre>
      */
     public void locate(io.kindred.v1.LocateRequest request,
@@ -317,8 +317,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows the whole table of homes of a bucket, for clients that send each key to one of its replicas themselves. Asked
-     * once, and again when the topology_epoch of a report differs.
+     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
+     * table once, and again whenever a read or write report has a different `topology_epoch`.
      * </pre>
      */
     public void getPlacement(io.kindred.v1.GetPlacementRequest request,
@@ -331,7 +331,7 @@ public final class TopologyServiceGrpc {
   /**
    * A stub to allow clients to do synchronous rpc calls to service TopologyService.
    * <pre>
-   * Shows the nodes of the cluster and where keys live, as the answering node sees it.
+   * Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
    * </pre>
    */
   public static final class TopologyServiceBlockingV2Stub
@@ -349,7 +349,7 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows all nodes.
+     * Returns all nodes.
      * </pre>
      */
     public io.kindred.v1.GetTopologyResponse getTopology(io.kindred.v1.GetTopologyRequest request) throws io.grpc.StatusException {
@@ -359,8 +359,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows all nodes at once, and again whenever the answering node sees one of them change. The stream ends only with
-     * the client, or with UNAVAILABLE when the node shuts down.
+     * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
+     * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -372,7 +372,7 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Tells which nodes keep a key. The key need not exist.
+     * Returns the nodes that store a key. The key doesn't have to exist.
      * </pre>
      */
     public io.kindred.v1.LocateResponse locate(io.kindred.v1.LocateRequest request) throws io.grpc.StatusException {
@@ -382,8 +382,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows the whole table of homes of a bucket, for clients that send each key to one of its replicas themselves. Asked
-     * once, and again when the topology_epoch of a report differs.
+     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
+     * table once, and again whenever a read or write report has a different `topology_epoch`.
      * </pre>
      */
     public io.kindred.v1.GetPlacementResponse getPlacement(io.kindred.v1.GetPlacementRequest request) throws io.grpc.StatusException {
@@ -395,7 +395,7 @@ public final class TopologyServiceGrpc {
   /**
    * A stub to allow clients to do limited synchronous rpc calls to service TopologyService.
    * <pre>
-   * Shows the nodes of the cluster and where keys live, as the answering node sees it.
+   * Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
    * </pre>
    */
   public static final class TopologyServiceBlockingStub
@@ -413,7 +413,7 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows all nodes.
+     * Returns all nodes.
      * </pre>
      */
     public io.kindred.v1.GetTopologyResponse getTopology(io.kindred.v1.GetTopologyRequest request) {
@@ -423,8 +423,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows all nodes at once, and again whenever the answering node sees one of them change. The stream ends only with
-     * the client, or with UNAVAILABLE when the node shuts down.
+     * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
+     * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
      * </pre>
      */
     public java.util.Iterator<io.kindred.v1.WatchTopologyResponse> watchTopology(
@@ -435,7 +435,7 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Tells which nodes keep a key. The key need not exist.
+     * Returns the nodes that store a key. The key doesn't have to exist.
      * </pre>
      */
     public io.kindred.v1.LocateResponse locate(io.kindred.v1.LocateRequest request) {
@@ -445,8 +445,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows the whole table of homes of a bucket, for clients that send each key to one of its replicas themselves. Asked
-     * once, and again when the topology_epoch of a report differs.
+     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
+     * table once, and again whenever a read or write report has a different `topology_epoch`.
      * </pre>
      */
     public io.kindred.v1.GetPlacementResponse getPlacement(io.kindred.v1.GetPlacementRequest request) {
@@ -458,7 +458,7 @@ public final class TopologyServiceGrpc {
   /**
    * A stub to allow clients to do ListenableFuture-style rpc calls to service TopologyService.
    * <pre>
-   * Shows the nodes of the cluster and where keys live, as the answering node sees it.
+   * Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
    * </pre>
    */
   public static final class TopologyServiceFutureStub
@@ -476,7 +476,7 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows all nodes.
+     * Returns all nodes.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.GetTopologyResponse> getTopology(
@@ -487,7 +487,7 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Tells which nodes keep a key. The key need not exist.
+     * Returns the nodes that store a key. The key doesn't have to exist.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.LocateResponse> locate(
@@ -498,8 +498,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Shows the whole table of homes of a bucket, for clients that send each key to one of its replicas themselves. Asked
-     * once, and again when the topology_epoch of a report differs.
+     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
+     * table once, and again whenever a read or write report has a different `topology_epoch`.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.GetPlacementResponse> getPlacement(

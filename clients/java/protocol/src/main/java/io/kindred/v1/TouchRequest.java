@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks to change when one key expires.
+ * A request to change the expiration time of one key.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.TouchRequest}
@@ -102,7 +102,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Key key_;
   /**
    * <pre>
-   * Which key. Required.
+   * The key to touch. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -114,7 +114,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which key. Required.
+   * The key to touch. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -126,7 +126,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which key. Required.
+   * The key to touch. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -139,7 +139,8 @@ private static final long serialVersionUID = 0L;
   public static final int TTL_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+   * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+   * zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -151,7 +152,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+   * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+   * zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -166,7 +168,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+   * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+   * zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -182,8 +185,8 @@ private static final long serialVersionUID = 0L;
   public static final int EXPIRE_TIME_FIELD_NUMBER = 3;
   /**
    * <pre>
-   * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-   * once.
+   * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+   * immediately reads as absent.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -195,8 +198,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-   * once.
+   * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+   * immediately reads as absent.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -211,8 +214,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-   * once.
+   * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+   * immediately reads as absent.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -228,7 +231,7 @@ private static final long serialVersionUID = 0L;
   public static final int NEVER_FIELD_NUMBER = 4;
   /**
    * <pre>
-   * Not at all. Must be true when set.
+   * Removes the expiration time. Must be true if set.
    * </pre>
    *
    * <code>bool never = 4 [json_name = "never"];</code>
@@ -240,7 +243,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Not at all. Must be true when set.
+   * Removes the expiration time. Must be true if set.
    * </pre>
    *
    * <code>bool never = 4 [json_name = "never"];</code>
@@ -258,9 +261,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context of this key from an earlier answer: touch only what it covers. At most 4 KiB. Default:
-   * empty, what is stored. A key that holds several versions, or one that the context does not cover,
-   * cannot be touched: FAILED_PRECONDITION + CONFLICT.
+   * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
+   * If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
+   * (`CONFLICT`). Default: empty, which touches the stored version.
    * </pre>
    *
    * <code>bytes context = 5 [json_name = "context"];</code>
@@ -275,7 +278,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteOptions options_;
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -287,7 +290,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -299,7 +302,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -561,7 +564,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks to change when one key expires.
+   * A request to change the expiration time of one key.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.TouchRequest}
@@ -826,7 +829,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Key, io.kindred.v1.Key.Builder, io.kindred.v1.KeyOrBuilder> keyBuilder_;
     /**
      * <pre>
-     * Which key. Required.
+     * The key to touch. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -837,7 +840,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to touch. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -852,7 +855,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to touch. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -870,7 +873,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to touch. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -888,7 +891,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to touch. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -913,7 +916,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to touch. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -930,7 +933,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to touch. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -942,7 +945,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to touch. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -957,7 +960,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to touch. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -980,7 +983,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> ttlBuilder_;
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+     * zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -992,7 +996,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+     * zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1014,7 +1019,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+     * zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1032,7 +1038,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+     * zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1050,7 +1057,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+     * zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1077,7 +1085,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+     * zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1100,7 +1109,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+     * zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1110,7 +1120,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+     * zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1128,7 +1139,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+     * zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1156,8 +1168,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Timestamp, com.google.protobuf.Timestamp.Builder, com.google.protobuf.TimestampOrBuilder> expireTimeBuilder_;
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -1169,8 +1181,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -1192,8 +1204,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -1211,8 +1223,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -1230,8 +1242,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -1258,8 +1270,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -1282,8 +1294,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -1293,8 +1305,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -1312,8 +1324,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-     * once.
+     * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+     * immediately reads as absent.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -1339,7 +1351,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Not at all. Must be true when set.
+     * Removes the expiration time. Must be true if set.
      * </pre>
      *
      * <code>bool never = 4 [json_name = "never"];</code>
@@ -1350,7 +1362,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Not at all. Must be true when set.
+     * Removes the expiration time. Must be true if set.
      * </pre>
      *
      * <code>bool never = 4 [json_name = "never"];</code>
@@ -1364,7 +1376,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Not at all. Must be true when set.
+     * Removes the expiration time. Must be true if set.
      * </pre>
      *
      * <code>bool never = 4 [json_name = "never"];</code>
@@ -1380,7 +1392,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Not at all. Must be true when set.
+     * Removes the expiration time. Must be true if set.
      * </pre>
      *
      * <code>bool never = 4 [json_name = "never"];</code>
@@ -1398,9 +1410,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context of this key from an earlier answer: touch only what it covers. At most 4 KiB. Default:
-     * empty, what is stored. A key that holds several versions, or one that the context does not cover,
-     * cannot be touched: FAILED_PRECONDITION + CONFLICT.
+     * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
+     * If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
+     * (`CONFLICT`). Default: empty, which touches the stored version.
      * </pre>
      *
      * <code>bytes context = 5 [json_name = "context"];</code>
@@ -1412,9 +1424,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context of this key from an earlier answer: touch only what it covers. At most 4 KiB. Default:
-     * empty, what is stored. A key that holds several versions, or one that the context does not cover,
-     * cannot be touched: FAILED_PRECONDITION + CONFLICT.
+     * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
+     * If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
+     * (`CONFLICT`). Default: empty, which touches the stored version.
      * </pre>
      *
      * <code>bytes context = 5 [json_name = "context"];</code>
@@ -1430,9 +1442,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context of this key from an earlier answer: touch only what it covers. At most 4 KiB. Default:
-     * empty, what is stored. A key that holds several versions, or one that the context does not cover,
-     * cannot be touched: FAILED_PRECONDITION + CONFLICT.
+     * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
+     * If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
+     * (`CONFLICT`). Default: empty, which touches the stored version.
      * </pre>
      *
      * <code>bytes context = 5 [json_name = "context"];</code>
@@ -1450,7 +1462,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteOptions, io.kindred.v1.WriteOptions.Builder, io.kindred.v1.WriteOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -1461,7 +1473,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -1476,7 +1488,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -1494,7 +1506,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -1512,7 +1524,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -1537,7 +1549,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -1554,7 +1566,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -1566,7 +1578,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -1581,7 +1593,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. Default: as the bucket says.
+     * The write options. Default: the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>

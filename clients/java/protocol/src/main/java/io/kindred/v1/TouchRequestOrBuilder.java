@@ -12,7 +12,7 @@ public interface TouchRequestOrBuilder extends
 
   /**
    * <pre>
-   * Which key. Required.
+   * The key to touch. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -21,7 +21,7 @@ public interface TouchRequestOrBuilder extends
   boolean hasKey();
   /**
    * <pre>
-   * Which key. Required.
+   * The key to touch. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -30,7 +30,7 @@ public interface TouchRequestOrBuilder extends
   io.kindred.v1.Key getKey();
   /**
    * <pre>
-   * Which key. Required.
+   * The key to touch. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -39,7 +39,8 @@ public interface TouchRequestOrBuilder extends
 
   /**
    * <pre>
-   * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+   * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+   * zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -48,7 +49,8 @@ public interface TouchRequestOrBuilder extends
   boolean hasTtl();
   /**
    * <pre>
-   * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+   * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+   * zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -57,7 +59,8 @@ public interface TouchRequestOrBuilder extends
   com.google.protobuf.Duration getTtl();
   /**
    * <pre>
-   * This long after the write, by the coordinating node's clock; more than zero, at most 100 years.
+   * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
+   * zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -66,8 +69,8 @@ public interface TouchRequestOrBuilder extends
 
   /**
    * <pre>
-   * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-   * once.
+   * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+   * immediately reads as absent.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -76,8 +79,8 @@ public interface TouchRequestOrBuilder extends
   boolean hasExpireTime();
   /**
    * <pre>
-   * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-   * once.
+   * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+   * immediately reads as absent.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -86,8 +89,8 @@ public interface TouchRequestOrBuilder extends
   com.google.protobuf.Timestamp getExpireTime();
   /**
    * <pre>
-   * At this time: from 1970 to 100 years ahead. A time already past makes the key read as absent at
-   * once.
+   * The time at which the key expires, between 1970 and 100 years from now. If the time is in the past, the key
+   * immediately reads as absent.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 3 [json_name = "expireTime"];</code>
@@ -96,7 +99,7 @@ public interface TouchRequestOrBuilder extends
 
   /**
    * <pre>
-   * Not at all. Must be true when set.
+   * Removes the expiration time. Must be true if set.
    * </pre>
    *
    * <code>bool never = 4 [json_name = "never"];</code>
@@ -105,7 +108,7 @@ public interface TouchRequestOrBuilder extends
   boolean hasNever();
   /**
    * <pre>
-   * Not at all. Must be true when set.
+   * Removes the expiration time. Must be true if set.
    * </pre>
    *
    * <code>bool never = 4 [json_name = "never"];</code>
@@ -115,9 +118,9 @@ public interface TouchRequestOrBuilder extends
 
   /**
    * <pre>
-   * A context of this key from an earlier answer: touch only what it covers. At most 4 KiB. Default:
-   * empty, what is stored. A key that holds several versions, or one that the context does not cover,
-   * cannot be touched: FAILED_PRECONDITION + CONFLICT.
+   * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
+   * If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
+   * (`CONFLICT`). Default: empty, which touches the stored version.
    * </pre>
    *
    * <code>bytes context = 5 [json_name = "context"];</code>
@@ -127,7 +130,7 @@ public interface TouchRequestOrBuilder extends
 
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -136,7 +139,7 @@ public interface TouchRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>
@@ -145,7 +148,7 @@ public interface TouchRequestOrBuilder extends
   io.kindred.v1.WriteOptions getOptions();
   /**
    * <pre>
-   * How to write. Default: as the bucket says.
+   * The write options. Default: the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 6 [json_name = "options"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The expiry is changed, or the key was absent.
+ * The result of a touch.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.TouchResponse}
@@ -58,7 +58,8 @@ private static final long serialVersionUID = 0L;
   private boolean applied_ = false;
   /**
    * <pre>
-   * False when the key was absent, deleted or expired: nothing was written.
+   * Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+   * written.
    * </pre>
    *
    * <code>bool applied = 1 [json_name = "applied"];</code>
@@ -73,7 +74,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Covers what is stored now. At most 4 KiB.
+   * A context that covers the current state of the key, at most 4 KiB.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -88,7 +89,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteReport report_;
   /**
    * <pre>
-   * How far the write had come. Unset when not applied.
+   * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -100,7 +101,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the write had come. Unset when not applied.
+   * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -112,7 +113,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the write had come. Unset when not applied.
+   * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -313,7 +314,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The expiry is changed, or the key was absent.
+   * The result of a touch.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.TouchResponse}
@@ -493,7 +494,8 @@ private static final long serialVersionUID = 0L;
     private boolean applied_ ;
     /**
      * <pre>
-     * False when the key was absent, deleted or expired: nothing was written.
+     * Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+     * written.
      * </pre>
      *
      * <code>bool applied = 1 [json_name = "applied"];</code>
@@ -505,7 +507,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * False when the key was absent, deleted or expired: nothing was written.
+     * Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+     * written.
      * </pre>
      *
      * <code>bool applied = 1 [json_name = "applied"];</code>
@@ -521,7 +524,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * False when the key was absent, deleted or expired: nothing was written.
+     * Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+     * written.
      * </pre>
      *
      * <code>bool applied = 1 [json_name = "applied"];</code>
@@ -537,7 +541,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Covers what is stored now. At most 4 KiB.
+     * A context that covers the current state of the key, at most 4 KiB.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -549,7 +553,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Covers what is stored now. At most 4 KiB.
+     * A context that covers the current state of the key, at most 4 KiB.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -565,7 +569,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Covers what is stored now. At most 4 KiB.
+     * A context that covers the current state of the key, at most 4 KiB.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -583,7 +587,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteReport, io.kindred.v1.WriteReport.Builder, io.kindred.v1.WriteReportOrBuilder> reportBuilder_;
     /**
      * <pre>
-     * How far the write had come. Unset when not applied.
+     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -594,7 +598,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come. Unset when not applied.
+     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -609,7 +613,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come. Unset when not applied.
+     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -627,7 +631,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come. Unset when not applied.
+     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -645,7 +649,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come. Unset when not applied.
+     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -670,7 +674,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come. Unset when not applied.
+     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -687,7 +691,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come. Unset when not applied.
+     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -699,7 +703,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come. Unset when not applied.
+     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -714,7 +718,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had come. Unset when not applied.
+     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>

@@ -12,7 +12,8 @@ public interface TouchResponseOrBuilder extends
 
   /**
    * <pre>
-   * False when the key was absent, deleted or expired: nothing was written.
+   * Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+   * written.
    * </pre>
    *
    * <code>bool applied = 1 [json_name = "applied"];</code>
@@ -22,7 +23,7 @@ public interface TouchResponseOrBuilder extends
 
   /**
    * <pre>
-   * Covers what is stored now. At most 4 KiB.
+   * A context that covers the current state of the key, at most 4 KiB.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -32,7 +33,7 @@ public interface TouchResponseOrBuilder extends
 
   /**
    * <pre>
-   * How far the write had come. Unset when not applied.
+   * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -41,7 +42,7 @@ public interface TouchResponseOrBuilder extends
   boolean hasReport();
   /**
    * <pre>
-   * How far the write had come. Unset when not applied.
+   * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -50,7 +51,7 @@ public interface TouchResponseOrBuilder extends
   io.kindred.v1.WriteReport getReport();
   /**
    * <pre>
-   * How far the write had come. Unset when not applied.
+   * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks to change one value.
+ * A request to update one CRDT.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.UpdateRequest}
@@ -59,7 +59,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Key key_;
   /**
    * <pre>
-   * Which key. Required.
+   * The key to update. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -71,7 +71,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which key. Required.
+   * The key to update. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -83,7 +83,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which key. Required.
+   * The key to update. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -98,7 +98,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Change> changes_;
   /**
    * <pre>
-   * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+   * together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -109,7 +110,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+   * together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -121,7 +123,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+   * together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -132,7 +135,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+   * together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -143,7 +147,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+   * together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -158,8 +163,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context of this key from an earlier answer, at most 4 KiB. Removals, and disabling a flag, affect only what it covers. A counter that
-   * has changed since is not removed. Default: empty, everything that a quorum of replicas holds.
+   * A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
+   * the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
+   * which covers everything that a quorum of replicas holds.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -174,8 +180,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Duration ttl_;
   /**
    * <pre>
-   * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-   * changes it later.
+   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -187,8 +193,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-   * changes it later.
+   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -200,8 +206,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-   * changes it later.
+   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -215,9 +221,10 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteOptions options_;
   /**
    * <pre>
-   * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-   * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-   * key with its value, and more in memory for ten minutes.
+   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -229,9 +236,10 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-   * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-   * key with its value, and more in memory for ten minutes.
+   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -243,9 +251,10 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-   * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-   * key with its value, and more in memory for ten minutes.
+   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -484,7 +493,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks to change one value.
+   * A request to update one CRDT.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.UpdateRequest}
@@ -758,7 +767,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Key, io.kindred.v1.Key.Builder, io.kindred.v1.KeyOrBuilder> keyBuilder_;
     /**
      * <pre>
-     * Which key. Required.
+     * The key to update. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -769,7 +778,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to update. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -784,7 +793,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to update. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -802,7 +811,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to update. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -820,7 +829,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to update. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -845,7 +854,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to update. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -862,7 +871,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to update. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -874,7 +883,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to update. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -889,7 +898,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which key. Required.
+     * The key to update. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -922,7 +931,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -936,7 +946,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -950,7 +961,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -964,7 +976,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -983,7 +996,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1001,7 +1015,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1019,7 +1034,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1038,7 +1054,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1056,7 +1073,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1074,7 +1092,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1093,7 +1112,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1110,7 +1130,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1127,7 +1148,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1138,7 +1160,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1152,7 +1175,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1167,7 +1191,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1178,7 +1203,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1190,7 +1216,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+     * together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1217,8 +1244,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context of this key from an earlier answer, at most 4 KiB. Removals, and disabling a flag, affect only what it covers. A counter that
-     * has changed since is not removed. Default: empty, everything that a quorum of replicas holds.
+     * A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
+     * the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
+     * which covers everything that a quorum of replicas holds.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1230,8 +1258,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context of this key from an earlier answer, at most 4 KiB. Removals, and disabling a flag, affect only what it covers. A counter that
-     * has changed since is not removed. Default: empty, everything that a quorum of replicas holds.
+     * A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
+     * the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
+     * which covers everything that a quorum of replicas holds.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1247,8 +1276,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context of this key from an earlier answer, at most 4 KiB. Removals, and disabling a flag, affect only what it covers. A counter that
-     * has changed since is not removed. Default: empty, everything that a quorum of replicas holds.
+     * A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
+     * the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
+     * which covers everything that a quorum of replicas holds.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1266,8 +1296,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> ttlBuilder_;
     /**
      * <pre>
-     * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-     * changes it later.
+     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1278,8 +1308,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-     * changes it later.
+     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1294,8 +1324,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-     * changes it later.
+     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1313,8 +1343,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-     * changes it later.
+     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1332,8 +1362,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-     * changes it later.
+     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1358,8 +1388,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-     * changes it later.
+     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1376,8 +1406,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-     * changes it later.
+     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1389,8 +1419,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-     * changes it later.
+     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1405,8 +1435,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-     * changes it later.
+     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1430,9 +1460,10 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteOptions, io.kindred.v1.WriteOptions.Builder, io.kindred.v1.WriteOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-     * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-     * key with its value, and more in memory for ten minutes.
+     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1443,9 +1474,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-     * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-     * key with its value, and more in memory for ten minutes.
+     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1460,9 +1492,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-     * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-     * key with its value, and more in memory for ten minutes.
+     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1480,9 +1513,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-     * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-     * key with its value, and more in memory for ten minutes.
+     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1500,9 +1534,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-     * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-     * key with its value, and more in memory for ten minutes.
+     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1527,9 +1562,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-     * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-     * key with its value, and more in memory for ten minutes.
+     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1546,9 +1582,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-     * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-     * key with its value, and more in memory for ten minutes.
+     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1560,9 +1597,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-     * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-     * key with its value, and more in memory for ten minutes.
+     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1577,9 +1615,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-     * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-     * key with its value, and more in memory for ten minutes.
+     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>

@@ -12,7 +12,7 @@ public interface UpdateRequestOrBuilder extends
 
   /**
    * <pre>
-   * Which key. Required.
+   * The key to update. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -21,7 +21,7 @@ public interface UpdateRequestOrBuilder extends
   boolean hasKey();
   /**
    * <pre>
-   * Which key. Required.
+   * The key to update. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -30,7 +30,7 @@ public interface UpdateRequestOrBuilder extends
   io.kindred.v1.Key getKey();
   /**
    * <pre>
-   * Which key. Required.
+   * The key to update. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -39,7 +39,8 @@ public interface UpdateRequestOrBuilder extends
 
   /**
    * <pre>
-   * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+   * together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -48,7 +49,8 @@ public interface UpdateRequestOrBuilder extends
       getChangesList();
   /**
    * <pre>
-   * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+   * together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -56,7 +58,8 @@ public interface UpdateRequestOrBuilder extends
   io.kindred.v1.Change getChanges(int index);
   /**
    * <pre>
-   * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+   * together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -64,7 +67,8 @@ public interface UpdateRequestOrBuilder extends
   int getChangesCount();
   /**
    * <pre>
-   * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+   * together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -73,7 +77,8 @@ public interface UpdateRequestOrBuilder extends
       getChangesOrBuilderList();
   /**
    * <pre>
-   * What to change: 1 to 100 changes, made one after the other. One replica makes all or none of them, and they travel together.
+   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
+   * together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -83,8 +88,9 @@ public interface UpdateRequestOrBuilder extends
 
   /**
    * <pre>
-   * A context of this key from an earlier answer, at most 4 KiB. Removals, and disabling a flag, affect only what it covers. A counter that
-   * has changed since is not removed. Default: empty, everything that a quorum of replicas holds.
+   * A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
+   * the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
+   * which covers everything that a quorum of replicas holds.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -94,8 +100,8 @@ public interface UpdateRequestOrBuilder extends
 
   /**
    * <pre>
-   * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-   * changes it later.
+   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -104,8 +110,8 @@ public interface UpdateRequestOrBuilder extends
   boolean hasTtl();
   /**
    * <pre>
-   * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-   * changes it later.
+   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -114,8 +120,8 @@ public interface UpdateRequestOrBuilder extends
   com.google.protobuf.Duration getTtl();
   /**
    * <pre>
-   * How long the value lives if this update creates it: more than zero, at most 100 years. Default: Bucket.default_ttl, or for ever. Touch
-   * changes it later.
+   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
+   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -124,9 +130,10 @@ public interface UpdateRequestOrBuilder extends
 
   /**
    * <pre>
-   * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-   * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-   * key with its value, and more in memory for ten minutes.
+   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -135,9 +142,10 @@ public interface UpdateRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-   * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-   * key with its value, and more in memory for ten minutes.
+   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -146,9 +154,10 @@ public interface UpdateRequestOrBuilder extends
   io.kindred.v1.WriteOptions getOptions();
   /**
    * <pre>
-   * How to write. With a request_id, and `retry` set in each attempt after the first, an update counts once. The exceptions: the only replica
-   * that took the first attempt cannot be reached, has forgotten it, or is still storing it. A replica remembers the last 32 updates of a
-   * key with its value, and more in memory for ten minutes.
+   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
+   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
+   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
+   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The value is changed.
+ * The result of an update.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.UpdateResponse}
@@ -59,7 +59,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.MergedValue value_;
   /**
    * <pre>
-   * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+   * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -71,7 +71,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+   * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -83,7 +83,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+   * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -97,8 +97,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Covers what that replica holds. Give it to a later Update whose removals shall affect only that, or as ReadOptions.min_context to read
-   * this update back at any level. At most 4 KiB.
+   * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
+   * removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -113,7 +113,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteReport report_;
   /**
    * <pre>
-   * How far the update had come.
+   * How far the update had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -125,7 +125,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the update had come.
+   * How far the update had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -137,7 +137,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the update had come.
+   * How far the update had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -151,7 +151,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Dot dot_;
   /**
    * <pre>
-   * The name of the write that the update made.
+   * The dot of the update.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -163,7 +163,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the write that the update made.
+   * The dot of the update.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -175,7 +175,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the write that the update made.
+   * The dot of the update.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -189,7 +189,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString writerId_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * For a RunningTotal without a `writer_id`: the one to use from now on. Else unset.
+   * The writer ID to use in later calls. It is set only in response to a `RunningTotal` that has no `writer_id`.
    * </pre>
    *
    * <code>optional bytes writer_id = 5 [json_name = "writerId"];</code>
@@ -201,7 +201,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * For a RunningTotal without a `writer_id`: the one to use from now on. Else unset.
+   * The writer ID to use in later calls. It is set only in response to a `RunningTotal` that has no `writer_id`.
    * </pre>
    *
    * <code>optional bytes writer_id = 5 [json_name = "writerId"];</code>
@@ -439,7 +439,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The value is changed.
+   * The result of an update.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.UpdateResponse}
@@ -666,7 +666,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.MergedValue, io.kindred.v1.MergedValue.Builder, io.kindred.v1.MergedValueOrBuilder> valueBuilder_;
     /**
      * <pre>
-     * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+     * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -677,7 +677,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+     * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -692,7 +692,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+     * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -710,7 +710,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+     * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -728,7 +728,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+     * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -753,7 +753,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+     * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -770,7 +770,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+     * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -782,7 +782,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+     * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -797,7 +797,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+     * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -819,8 +819,8 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Covers what that replica holds. Give it to a later Update whose removals shall affect only that, or as ReadOptions.min_context to read
-     * this update back at any level. At most 4 KiB.
+     * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
+     * removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -832,8 +832,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Covers what that replica holds. Give it to a later Update whose removals shall affect only that, or as ReadOptions.min_context to read
-     * this update back at any level. At most 4 KiB.
+     * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
+     * removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -849,8 +849,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Covers what that replica holds. Give it to a later Update whose removals shall affect only that, or as ReadOptions.min_context to read
-     * this update back at any level. At most 4 KiB.
+     * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
+     * removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -868,7 +868,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteReport, io.kindred.v1.WriteReport.Builder, io.kindred.v1.WriteReportOrBuilder> reportBuilder_;
     /**
      * <pre>
-     * How far the update had come.
+     * How far the update had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -879,7 +879,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had come.
+     * How far the update had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -894,7 +894,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had come.
+     * How far the update had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -912,7 +912,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had come.
+     * How far the update had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -930,7 +930,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had come.
+     * How far the update had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -955,7 +955,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had come.
+     * How far the update had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -972,7 +972,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had come.
+     * How far the update had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -984,7 +984,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had come.
+     * How far the update had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -999,7 +999,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had come.
+     * How far the update had been replicated when the server responded.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -1023,7 +1023,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Dot, io.kindred.v1.Dot.Builder, io.kindred.v1.DotOrBuilder> dotBuilder_;
     /**
      * <pre>
-     * The name of the write that the update made.
+     * The dot of the update.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -1034,7 +1034,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that the update made.
+     * The dot of the update.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -1049,7 +1049,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that the update made.
+     * The dot of the update.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -1067,7 +1067,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that the update made.
+     * The dot of the update.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -1085,7 +1085,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that the update made.
+     * The dot of the update.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -1110,7 +1110,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that the update made.
+     * The dot of the update.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -1127,7 +1127,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that the update made.
+     * The dot of the update.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -1139,7 +1139,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that the update made.
+     * The dot of the update.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -1154,7 +1154,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that the update made.
+     * The dot of the update.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -1176,7 +1176,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString writerId_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * For a RunningTotal without a `writer_id`: the one to use from now on. Else unset.
+     * The writer ID to use in later calls. It is set only in response to a `RunningTotal` that has no `writer_id`.
      * </pre>
      *
      * <code>optional bytes writer_id = 5 [json_name = "writerId"];</code>
@@ -1188,7 +1188,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * For a RunningTotal without a `writer_id`: the one to use from now on. Else unset.
+     * The writer ID to use in later calls. It is set only in response to a `RunningTotal` that has no `writer_id`.
      * </pre>
      *
      * <code>optional bytes writer_id = 5 [json_name = "writerId"];</code>
@@ -1200,7 +1200,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * For a RunningTotal without a `writer_id`: the one to use from now on. Else unset.
+     * The writer ID to use in later calls. It is set only in response to a `RunningTotal` that has no `writer_id`.
      * </pre>
      *
      * <code>optional bytes writer_id = 5 [json_name = "writerId"];</code>
@@ -1216,7 +1216,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * For a RunningTotal without a `writer_id`: the one to use from now on. Else unset.
+     * The writer ID to use in later calls. It is set only in response to a `RunningTotal` that has no `writer_id`.
      * </pre>
      *
      * <code>optional bytes writer_id = 5 [json_name = "writerId"];</code>

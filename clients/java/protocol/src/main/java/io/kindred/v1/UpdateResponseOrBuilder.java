@@ -12,7 +12,7 @@ public interface UpdateResponseOrBuilder extends
 
   /**
    * <pre>
-   * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+   * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -21,7 +21,7 @@ public interface UpdateResponseOrBuilder extends
   boolean hasValue();
   /**
    * <pre>
-   * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+   * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -30,7 +30,7 @@ public interface UpdateResponseOrBuilder extends
   io.kindred.v1.MergedValue getValue();
   /**
    * <pre>
-   * The new value, as the coordinating replica holds it. Unset if it has more than 64 KiB.
+   * The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue value = 1 [json_name = "value"];</code>
@@ -39,8 +39,8 @@ public interface UpdateResponseOrBuilder extends
 
   /**
    * <pre>
-   * Covers what that replica holds. Give it to a later Update whose removals shall affect only that, or as ReadOptions.min_context to read
-   * this update back at any level. At most 4 KiB.
+   * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
+   * removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -50,7 +50,7 @@ public interface UpdateResponseOrBuilder extends
 
   /**
    * <pre>
-   * How far the update had come.
+   * How far the update had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -59,7 +59,7 @@ public interface UpdateResponseOrBuilder extends
   boolean hasReport();
   /**
    * <pre>
-   * How far the update had come.
+   * How far the update had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -68,7 +68,7 @@ public interface UpdateResponseOrBuilder extends
   io.kindred.v1.WriteReport getReport();
   /**
    * <pre>
-   * How far the update had come.
+   * How far the update had been replicated when the server responded.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -77,7 +77,7 @@ public interface UpdateResponseOrBuilder extends
 
   /**
    * <pre>
-   * The name of the write that the update made.
+   * The dot of the update.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -86,7 +86,7 @@ public interface UpdateResponseOrBuilder extends
   boolean hasDot();
   /**
    * <pre>
-   * The name of the write that the update made.
+   * The dot of the update.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -95,7 +95,7 @@ public interface UpdateResponseOrBuilder extends
   io.kindred.v1.Dot getDot();
   /**
    * <pre>
-   * The name of the write that the update made.
+   * The dot of the update.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 4 [json_name = "dot"];</code>
@@ -104,7 +104,7 @@ public interface UpdateResponseOrBuilder extends
 
   /**
    * <pre>
-   * For a RunningTotal without a `writer_id`: the one to use from now on. Else unset.
+   * The writer ID to use in later calls. It is set only in response to a `RunningTotal` that has no `writer_id`.
    * </pre>
    *
    * <code>optional bytes writer_id = 5 [json_name = "writerId"];</code>
@@ -113,7 +113,7 @@ public interface UpdateResponseOrBuilder extends
   boolean hasWriterId();
   /**
    * <pre>
-   * For a RunningTotal without a `writer_id`: the one to use from now on. Else unset.
+   * The writer ID to use in later calls. It is set only in response to a `RunningTotal` that has no `writer_id`.
    * </pre>
    *
    * <code>optional bytes writer_id = 5 [json_name = "writerId"];</code>

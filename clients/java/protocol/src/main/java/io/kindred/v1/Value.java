@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What a client stores under a key.
+ * The data that a client stores under a key.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Value}
@@ -70,8 +70,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString data_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * The content, any bytes, empty allowed; at most Bucket.max_value_bytes (1 MiB unless the bucket
-   * says less). Longer: INVALID_ARGUMENT + TOO_LARGE.
+   * The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
+   * bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>bytes data = 1 [json_name = "data"];</code>
@@ -87,8 +87,8 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object contentType_ = "";
   /**
    * <pre>
-   * What the content is, for example "application/json". Kept and returned, never interpreted.
-   * At most 255 bytes of UTF-8; counts toward the limit of `metadata`. Default: empty.
+   * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
+   * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
    * </pre>
    *
    * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -109,8 +109,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What the content is, for example "application/json". Kept and returned, never interpreted.
-   * At most 255 bytes of UTF-8; counts toward the limit of `metadata`. Default: empty.
+   * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
+   * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
    * </pre>
    *
    * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -159,8 +159,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Small facts about the value, kept and returned, never interpreted. Names, values and
-   * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -181,8 +181,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Small facts about the value, kept and returned, never interpreted. Names, values and
-   * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -193,8 +193,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Small facts about the value, kept and returned, never interpreted. Names, values and
-   * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -212,8 +212,8 @@ java.lang.String defaultValue) {
   }
   /**
    * <pre>
-   * Small facts about the value, kept and returned, never interpreted. Names, values and
-   * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -425,7 +425,7 @@ java.lang.String defaultValue) {
   }
   /**
    * <pre>
-   * What a client stores under a key.
+   * The data that a client stores under a key.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Value}
@@ -617,8 +617,8 @@ java.lang.String defaultValue) {
     private com.google.protobuf.ByteString data_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * The content, any bytes, empty allowed; at most Bucket.max_value_bytes (1 MiB unless the bucket
-     * says less). Longer: INVALID_ARGUMENT + TOO_LARGE.
+     * The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
+     * bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>bytes data = 1 [json_name = "data"];</code>
@@ -630,8 +630,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * The content, any bytes, empty allowed; at most Bucket.max_value_bytes (1 MiB unless the bucket
-     * says less). Longer: INVALID_ARGUMENT + TOO_LARGE.
+     * The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
+     * bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>bytes data = 1 [json_name = "data"];</code>
@@ -647,8 +647,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * The content, any bytes, empty allowed; at most Bucket.max_value_bytes (1 MiB unless the bucket
-     * says less). Longer: INVALID_ARGUMENT + TOO_LARGE.
+     * The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
+     * bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>bytes data = 1 [json_name = "data"];</code>
@@ -664,8 +664,8 @@ java.lang.String defaultValue) {
     private java.lang.Object contentType_ = "";
     /**
      * <pre>
-     * What the content is, for example "application/json". Kept and returned, never interpreted.
-     * At most 255 bytes of UTF-8; counts toward the limit of `metadata`. Default: empty.
+     * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
+     * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
      * </pre>
      *
      * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -685,8 +685,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * What the content is, for example "application/json". Kept and returned, never interpreted.
-     * At most 255 bytes of UTF-8; counts toward the limit of `metadata`. Default: empty.
+     * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
+     * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
      * </pre>
      *
      * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -707,8 +707,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * What the content is, for example "application/json". Kept and returned, never interpreted.
-     * At most 255 bytes of UTF-8; counts toward the limit of `metadata`. Default: empty.
+     * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
+     * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
      * </pre>
      *
      * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -725,8 +725,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * What the content is, for example "application/json". Kept and returned, never interpreted.
-     * At most 255 bytes of UTF-8; counts toward the limit of `metadata`. Default: empty.
+     * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
+     * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
      * </pre>
      *
      * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -740,8 +740,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * What the content is, for example "application/json". Kept and returned, never interpreted.
-     * At most 255 bytes of UTF-8; counts toward the limit of `metadata`. Default: empty.
+     * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
+     * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
      * </pre>
      *
      * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -786,8 +786,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Small facts about the value, kept and returned, never interpreted. Names, values and
-     * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -808,8 +808,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Small facts about the value, kept and returned, never interpreted. Names, values and
-     * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -820,8 +820,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Small facts about the value, kept and returned, never interpreted. Names, values and
-     * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -839,8 +839,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Small facts about the value, kept and returned, never interpreted. Names, values and
-     * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -864,8 +864,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Small facts about the value, kept and returned, never interpreted. Names, values and
-     * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -888,8 +888,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Small facts about the value, kept and returned, never interpreted. Names, values and
-     * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -906,8 +906,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Small facts about the value, kept and returned, never interpreted. Names, values and
-     * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>

@@ -12,8 +12,8 @@ public interface ValueOrBuilder extends
 
   /**
    * <pre>
-   * The content, any bytes, empty allowed; at most Bucket.max_value_bytes (1 MiB unless the bucket
-   * says less). Longer: INVALID_ARGUMENT + TOO_LARGE.
+   * The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
+   * bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>bytes data = 1 [json_name = "data"];</code>
@@ -23,8 +23,8 @@ public interface ValueOrBuilder extends
 
   /**
    * <pre>
-   * What the content is, for example "application/json". Kept and returned, never interpreted.
-   * At most 255 bytes of UTF-8; counts toward the limit of `metadata`. Default: empty.
+   * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
+   * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
    * </pre>
    *
    * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -33,8 +33,8 @@ public interface ValueOrBuilder extends
   java.lang.String getContentType();
   /**
    * <pre>
-   * What the content is, for example "application/json". Kept and returned, never interpreted.
-   * At most 255 bytes of UTF-8; counts toward the limit of `metadata`. Default: empty.
+   * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
+   * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
    * </pre>
    *
    * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -45,8 +45,8 @@ public interface ValueOrBuilder extends
 
   /**
    * <pre>
-   * Small facts about the value, kept and returned, never interpreted. Names, values and
-   * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -54,8 +54,8 @@ public interface ValueOrBuilder extends
   int getMetadataCount();
   /**
    * <pre>
-   * Small facts about the value, kept and returned, never interpreted. Names, values and
-   * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -70,8 +70,8 @@ public interface ValueOrBuilder extends
   getMetadata();
   /**
    * <pre>
-   * Small facts about the value, kept and returned, never interpreted. Names, values and
-   * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -80,8 +80,8 @@ public interface ValueOrBuilder extends
   getMetadataMap();
   /**
    * <pre>
-   * Small facts about the value, kept and returned, never interpreted. Names, values and
-   * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -93,8 +93,8 @@ java.lang.String getMetadataOrDefault(
 java.lang.String defaultValue);
   /**
    * <pre>
-   * Small facts about the value, kept and returned, never interpreted. Names, values and
-   * `content_type` together at most 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
+   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>

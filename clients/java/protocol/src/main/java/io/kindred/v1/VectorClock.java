@@ -7,11 +7,10 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Which writes somebody has seen: a set of dots without gaps.
+ * A summary of the writes that have been seen, as a set of dots without gaps.
  *
- * Clock a descends clock b if and only if every entry of b is covered by an entry of a. A version
- * has superseded another if its clock covers the other's dot; two versions are concurrent if neither
- * clock covers the dot of the other.
+ * Clock A descends from clock B if and only if every entry of B is covered by an entry of A. A version replaces another
+ * version if its clock covers the other's dot. Two versions are concurrent if neither clock covers the other's dot.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.VectorClock}
@@ -62,8 +61,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Dot> entries_;
   /**
    * <pre>
-   * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-   * the counters 1 to n.
+   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+   * counters 1 to n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -74,8 +73,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-   * the counters 1 to n.
+   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+   * counters 1 to n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -87,8 +86,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-   * the counters 1 to n.
+   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+   * counters 1 to n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -99,8 +98,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-   * the counters 1 to n.
+   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+   * counters 1 to n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -111,8 +110,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-   * the counters 1 to n.
+   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+   * counters 1 to n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -293,11 +292,10 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which writes somebody has seen: a set of dots without gaps.
+   * A summary of the writes that have been seen, as a set of dots without gaps.
    *
-   * Clock a descends clock b if and only if every entry of b is covered by an entry of a. A version
-   * has superseded another if its clock covers the other's dot; two versions are concurrent if neither
-   * clock covers the dot of the other.
+   * Clock A descends from clock B if and only if every entry of B is covered by an entry of A. A version replaces another
+   * version if its clock covers the other's dot. Two versions are concurrent if neither clock covers the other's dot.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.VectorClock}
@@ -494,8 +492,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -509,8 +507,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -524,8 +522,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -539,8 +537,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -559,8 +557,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -578,8 +576,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -597,8 +595,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -617,8 +615,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -636,8 +634,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -655,8 +653,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -675,8 +673,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -693,8 +691,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -711,8 +709,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -723,8 +721,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -738,8 +736,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -754,8 +752,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -766,8 +764,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -779,8 +777,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-     * the counters 1 to n.
+     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+     * counters 1 to n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>

@@ -12,8 +12,8 @@ public interface VectorClockOrBuilder extends
 
   /**
    * <pre>
-   * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-   * the counters 1 to n.
+   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+   * counters 1 to n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -22,8 +22,8 @@ public interface VectorClockOrBuilder extends
       getEntriesList();
   /**
    * <pre>
-   * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-   * the counters 1 to n.
+   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+   * counters 1 to n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -31,8 +31,8 @@ public interface VectorClockOrBuilder extends
   io.kindred.v1.Dot getEntries(int index);
   /**
    * <pre>
-   * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-   * the counters 1 to n.
+   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+   * counters 1 to n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -40,8 +40,8 @@ public interface VectorClockOrBuilder extends
   int getEntriesCount();
   /**
    * <pre>
-   * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-   * the counters 1 to n.
+   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+   * counters 1 to n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -50,8 +50,8 @@ public interface VectorClockOrBuilder extends
       getEntriesOrBuilderList();
   /**
    * <pre>
-   * Sorted by (replica, epoch), at most one entry for each. An entry (replica, epoch, n) stands for
-   * the counters 1 to n.
+   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
+   * counters 1 to n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>

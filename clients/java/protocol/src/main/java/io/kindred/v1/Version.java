@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * One of the concurrent versions ("siblings") of a key.
+ * One version of a key. Concurrent versions are called siblings.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Version}
@@ -100,7 +100,7 @@ private static final long serialVersionUID = 0L;
   public static final int VALUE_FIELD_NUMBER = 1;
   /**
    * <pre>
-   * The value that was put.
+   * A value that was stored with `Put`.
    * </pre>
    *
    * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -112,7 +112,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The value that was put.
+   * A value that was stored with `Put`.
    * </pre>
    *
    * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -127,7 +127,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The value that was put.
+   * A value that was stored with `Put`.
    * </pre>
    *
    * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -143,8 +143,8 @@ private static final long serialVersionUID = 0L;
   public static final int DELETED_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-   * other; it is not dropped in silence: Get shows it beside the values that survived it.
+   * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+   * returns it along with the surviving values.
    * </pre>
    *
    * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -156,8 +156,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-   * other; it is not dropped in silence: Get shows it beside the values that survived it.
+   * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+   * returns it along with the surviving values.
    * </pre>
    *
    * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -172,8 +172,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-   * other; it is not dropped in silence: Get shows it beside the values that survived it.
+   * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+   * returns it along with the surviving values.
    * </pre>
    *
    * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -189,7 +189,8 @@ private static final long serialVersionUID = 0L;
   public static final int MERGED_FIELD_NUMBER = 7;
   /**
    * <pre>
-   * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+   * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+   * that version has no `dot` or `clock`.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -201,7 +202,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+   * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+   * that version has no `dot` or `clock`.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -216,7 +218,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+   * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+   * that version has no `dot` or `clock`.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -233,7 +236,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Dot dot_;
   /**
    * <pre>
-   * The name of the write that made this version.
+   * The dot of the write that created this version.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -245,7 +248,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the write that made this version.
+   * The dot of the write that created this version.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -257,7 +260,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the write that made this version.
+   * The dot of the write that created this version.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -271,8 +274,8 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.VectorClock clock_;
   /**
    * <pre>
-   * What the writer had seen: its context, without this write. Version x came before y if and only if
-   * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
    * </pre>
    *
    * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -284,8 +287,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What the writer had seen: its context, without this write. Version x came before y if and only if
-   * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
    * </pre>
    *
    * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -297,8 +300,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What the writer had seen: its context, without this write. Version x came before y if and only if
-   * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
    * </pre>
    *
    * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -312,8 +315,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Timestamp writtenAt_;
   /**
    * <pre>
-   * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-   * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+   * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+   * order of two versions.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -325,8 +329,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-   * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+   * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+   * order of two versions.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -338,8 +343,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-   * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+   * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+   * order of two versions.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -353,8 +359,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Timestamp expireTime_;
   /**
    * <pre>
-   * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-   * never.
+   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+   * expires.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -366,8 +372,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-   * never.
+   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+   * expires.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -379,8 +385,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-   * never.
+   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+   * expires.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -660,7 +666,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One of the concurrent versions ("siblings") of a key.
+   * One version of a key. Concurrent versions are called siblings.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Version}
@@ -965,7 +971,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Value, io.kindred.v1.Value.Builder, io.kindred.v1.ValueOrBuilder> valueBuilder_;
     /**
      * <pre>
-     * The value that was put.
+     * A value that was stored with `Put`.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -977,7 +983,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The value that was put.
+     * A value that was stored with `Put`.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -999,7 +1005,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The value that was put.
+     * A value that was stored with `Put`.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -1017,7 +1023,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The value that was put.
+     * A value that was stored with `Put`.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -1035,7 +1041,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The value that was put.
+     * A value that was stored with `Put`.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -1062,7 +1068,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The value that was put.
+     * A value that was stored with `Put`.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -1085,7 +1091,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The value that was put.
+     * A value that was stored with `Put`.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -1095,7 +1101,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The value that was put.
+     * A value that was stored with `Put`.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -1113,7 +1119,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The value that was put.
+     * A value that was stored with `Put`.
      * </pre>
      *
      * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -1141,8 +1147,8 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Deletion, io.kindred.v1.Deletion.Builder, io.kindred.v1.DeletionOrBuilder> deletedBuilder_;
     /**
      * <pre>
-     * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-     * other; it is not dropped in silence: Get shows it beside the values that survived it.
+     * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+     * returns it along with the surviving values.
      * </pre>
      *
      * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -1154,8 +1160,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-     * other; it is not dropped in silence: Get shows it beside the values that survived it.
+     * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+     * returns it along with the surviving values.
      * </pre>
      *
      * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -1177,8 +1183,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-     * other; it is not dropped in silence: Get shows it beside the values that survived it.
+     * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+     * returns it along with the surviving values.
      * </pre>
      *
      * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -1196,8 +1202,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-     * other; it is not dropped in silence: Get shows it beside the values that survived it.
+     * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+     * returns it along with the surviving values.
      * </pre>
      *
      * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -1215,8 +1221,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-     * other; it is not dropped in silence: Get shows it beside the values that survived it.
+     * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+     * returns it along with the surviving values.
      * </pre>
      *
      * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -1243,8 +1249,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-     * other; it is not dropped in silence: Get shows it beside the values that survived it.
+     * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+     * returns it along with the surviving values.
      * </pre>
      *
      * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -1267,8 +1273,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-     * other; it is not dropped in silence: Get shows it beside the values that survived it.
+     * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+     * returns it along with the surviving values.
      * </pre>
      *
      * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -1278,8 +1284,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-     * other; it is not dropped in silence: Get shows it beside the values that survived it.
+     * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+     * returns it along with the surviving values.
      * </pre>
      *
      * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -1297,8 +1303,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-     * other; it is not dropped in silence: Get shows it beside the values that survived it.
+     * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+     * returns it along with the surviving values.
      * </pre>
      *
      * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -1326,7 +1332,8 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.MergedValue, io.kindred.v1.MergedValue.Builder, io.kindred.v1.MergedValueOrBuilder> mergedBuilder_;
     /**
      * <pre>
-     * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+     * that version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1338,7 +1345,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+     * that version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1360,7 +1368,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+     * that version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1378,7 +1387,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+     * that version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1396,7 +1406,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+     * that version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1423,7 +1434,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+     * that version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1446,7 +1458,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+     * that version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1456,7 +1469,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+     * that version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1474,7 +1488,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+     * that version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1503,7 +1518,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Dot, io.kindred.v1.Dot.Builder, io.kindred.v1.DotOrBuilder> dotBuilder_;
     /**
      * <pre>
-     * The name of the write that made this version.
+     * The dot of the write that created this version.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -1514,7 +1529,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that made this version.
+     * The dot of the write that created this version.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -1529,7 +1544,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that made this version.
+     * The dot of the write that created this version.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -1547,7 +1562,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that made this version.
+     * The dot of the write that created this version.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -1565,7 +1580,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that made this version.
+     * The dot of the write that created this version.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -1590,7 +1605,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that made this version.
+     * The dot of the write that created this version.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -1607,7 +1622,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that made this version.
+     * The dot of the write that created this version.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -1619,7 +1634,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that made this version.
+     * The dot of the write that created this version.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -1634,7 +1649,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the write that made this version.
+     * The dot of the write that created this version.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -1658,8 +1673,8 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.VectorClock, io.kindred.v1.VectorClock.Builder, io.kindred.v1.VectorClockOrBuilder> clockBuilder_;
     /**
      * <pre>
-     * What the writer had seen: its context, without this write. Version x came before y if and only if
-     * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1670,8 +1685,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the writer had seen: its context, without this write. Version x came before y if and only if
-     * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1686,8 +1701,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the writer had seen: its context, without this write. Version x came before y if and only if
-     * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1705,8 +1720,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the writer had seen: its context, without this write. Version x came before y if and only if
-     * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1724,8 +1739,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the writer had seen: its context, without this write. Version x came before y if and only if
-     * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1750,8 +1765,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the writer had seen: its context, without this write. Version x came before y if and only if
-     * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1768,8 +1783,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the writer had seen: its context, without this write. Version x came before y if and only if
-     * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1781,8 +1796,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the writer had seen: its context, without this write. Version x came before y if and only if
-     * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1797,8 +1812,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What the writer had seen: its context, without this write. Version x came before y if and only if
-     * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1822,8 +1837,9 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Timestamp, com.google.protobuf.Timestamp.Builder, com.google.protobuf.TimestampOrBuilder> writtenAtBuilder_;
     /**
      * <pre>
-     * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-     * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+     * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+     * order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1834,8 +1850,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-     * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+     * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+     * order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1850,8 +1867,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-     * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+     * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+     * order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1869,8 +1887,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-     * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+     * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+     * order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1888,8 +1907,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-     * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+     * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+     * order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1914,8 +1934,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-     * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+     * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+     * order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1932,8 +1953,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-     * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+     * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+     * order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1945,8 +1967,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-     * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+     * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+     * order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1961,8 +1984,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-     * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+     * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+     * order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1986,8 +2010,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Timestamp, com.google.protobuf.Timestamp.Builder, com.google.protobuf.TimestampOrBuilder> expireTimeBuilder_;
     /**
      * <pre>
-     * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-     * never.
+     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+     * expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -1998,8 +2022,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-     * never.
+     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+     * expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2014,8 +2038,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-     * never.
+     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+     * expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2033,8 +2057,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-     * never.
+     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+     * expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2052,8 +2076,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-     * never.
+     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+     * expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2078,8 +2102,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-     * never.
+     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+     * expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2096,8 +2120,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-     * never.
+     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+     * expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2109,8 +2133,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-     * never.
+     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+     * expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2125,8 +2149,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-     * never.
+     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+     * expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>

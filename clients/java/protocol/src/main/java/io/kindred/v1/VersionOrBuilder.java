@@ -12,7 +12,7 @@ public interface VersionOrBuilder extends
 
   /**
    * <pre>
-   * The value that was put.
+   * A value that was stored with `Put`.
    * </pre>
    *
    * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -21,7 +21,7 @@ public interface VersionOrBuilder extends
   boolean hasValue();
   /**
    * <pre>
-   * The value that was put.
+   * A value that was stored with `Put`.
    * </pre>
    *
    * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -30,7 +30,7 @@ public interface VersionOrBuilder extends
   io.kindred.v1.Value getValue();
   /**
    * <pre>
-   * The value that was put.
+   * A value that was stored with `Put`.
    * </pre>
    *
    * <code>.kindred.v1.Value value = 1 [json_name = "value"];</code>
@@ -39,8 +39,8 @@ public interface VersionOrBuilder extends
 
   /**
    * <pre>
-   * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-   * other; it is not dropped in silence: Get shows it beside the values that survived it.
+   * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+   * returns it along with the surviving values.
    * </pre>
    *
    * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -49,8 +49,8 @@ public interface VersionOrBuilder extends
   boolean hasDeleted();
   /**
    * <pre>
-   * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-   * other; it is not dropped in silence: Get shows it beside the values that survived it.
+   * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+   * returns it along with the surviving values.
    * </pre>
    *
    * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -59,8 +59,8 @@ public interface VersionOrBuilder extends
   io.kindred.v1.Deletion getDeleted();
   /**
    * <pre>
-   * The key was deleted, or the value has expired. A delete that raced a put is a sibling like any
-   * other; it is not dropped in silence: Get shows it beside the values that survived it.
+   * A deletion or an expired value. A deletion that is concurrent with a put is a sibling like any other, so `Get`
+   * returns it along with the surviving values.
    * </pre>
    *
    * <code>.kindred.v1.Deletion deleted = 2 [json_name = "deleted"];</code>
@@ -69,7 +69,8 @@ public interface VersionOrBuilder extends
 
   /**
    * <pre>
-   * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+   * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+   * that version has no `dot` or `clock`.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -78,7 +79,8 @@ public interface VersionOrBuilder extends
   boolean hasMerged();
   /**
    * <pre>
-   * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+   * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+   * that version has no `dot` or `clock`.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -87,7 +89,8 @@ public interface VersionOrBuilder extends
   io.kindred.v1.MergedValue getMerged();
   /**
    * <pre>
-   * What KeyValueService.Update has made of the key. It merges by itself, so there is only one, and it has no `dot` and no `clock`.
+   * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
+   * that version has no `dot` or `clock`.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -96,7 +99,7 @@ public interface VersionOrBuilder extends
 
   /**
    * <pre>
-   * The name of the write that made this version.
+   * The dot of the write that created this version.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -105,7 +108,7 @@ public interface VersionOrBuilder extends
   boolean hasDot();
   /**
    * <pre>
-   * The name of the write that made this version.
+   * The dot of the write that created this version.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -114,7 +117,7 @@ public interface VersionOrBuilder extends
   io.kindred.v1.Dot getDot();
   /**
    * <pre>
-   * The name of the write that made this version.
+   * The dot of the write that created this version.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 3 [json_name = "dot"];</code>
@@ -123,8 +126,8 @@ public interface VersionOrBuilder extends
 
   /**
    * <pre>
-   * What the writer had seen: its context, without this write. Version x came before y if and only if
-   * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
    * </pre>
    *
    * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -133,8 +136,8 @@ public interface VersionOrBuilder extends
   boolean hasClock();
   /**
    * <pre>
-   * What the writer had seen: its context, without this write. Version x came before y if and only if
-   * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
    * </pre>
    *
    * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -143,8 +146,8 @@ public interface VersionOrBuilder extends
   io.kindred.v1.VectorClock getClock();
   /**
    * <pre>
-   * What the writer had seen: its context, without this write. Version x came before y if and only if
-   * y's clock covers the dot of x. Writes that all replicas have known for long may be left out.
+   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
+   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
    * </pre>
    *
    * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -153,8 +156,9 @@ public interface VersionOrBuilder extends
 
   /**
    * <pre>
-   * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-   * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+   * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+   * order of two versions.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -163,8 +167,9 @@ public interface VersionOrBuilder extends
   boolean hasWrittenAt();
   /**
    * <pre>
-   * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-   * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+   * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+   * order of two versions.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -173,8 +178,9 @@ public interface VersionOrBuilder extends
   com.google.protobuf.Timestamp getWrittenAt();
   /**
    * <pre>
-   * When the coordinating replica made the version, by its hybrid logical clock, to the microsecond.
-   * For people, and for LAST_WRITE_WINS; it never orders versions of which one had seen the other.
+   * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
+   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
+   * order of two versions.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -183,8 +189,8 @@ public interface VersionOrBuilder extends
 
   /**
    * <pre>
-   * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-   * never.
+   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+   * expires.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -193,8 +199,8 @@ public interface VersionOrBuilder extends
   boolean hasExpireTime();
   /**
    * <pre>
-   * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-   * never.
+   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+   * expires.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -203,8 +209,8 @@ public interface VersionOrBuilder extends
   com.google.protobuf.Timestamp getExpireTime();
   /**
    * <pre>
-   * When the version stops being served. Absolute, fixed once by the coordinating replica. Unset:
-   * never.
+   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
+   * expires.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks to watch an operation.
+ * A request to watch an operation.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.WatchOperationRequest}
@@ -58,7 +58,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object id_ = "";
   /**
    * <pre>
-   * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN.
+   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -79,7 +79,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN.
+   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -262,7 +262,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks to watch an operation.
+   * A request to watch an operation.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.WatchOperationRequest}
@@ -403,7 +403,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object id_ = "";
     /**
      * <pre>
-     * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN.
+     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -423,7 +423,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN.
+     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -444,7 +444,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN.
+     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -461,7 +461,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN.
+     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -475,7 +475,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Which. An unknown one: NOT_FOUND and OPERATION_UNKNOWN.
+     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * An operation at a moment.
+ * One update from a watched operation.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.WatchOperationResponse}
@@ -57,7 +57,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.LongRunning operation_;
   /**
    * <pre>
-   * The operation.
+   * The current state of the operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -69,7 +69,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The operation.
+   * The current state of the operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -81,7 +81,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The operation.
+   * The current state of the operation.
    * </pre>
    *
    * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -259,7 +259,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * An operation at a moment.
+   * One update from a watched operation.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.WatchOperationResponse}
@@ -417,7 +417,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.LongRunning, io.kindred.v1.LongRunning.Builder, io.kindred.v1.LongRunningOrBuilder> operationBuilder_;
     /**
      * <pre>
-     * The operation.
+     * The current state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -428,7 +428,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operation.
+     * The current state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -443,7 +443,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operation.
+     * The current state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -461,7 +461,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operation.
+     * The current state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -479,7 +479,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operation.
+     * The current state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -504,7 +504,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operation.
+     * The current state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -521,7 +521,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operation.
+     * The current state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -533,7 +533,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operation.
+     * The current state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>
@@ -548,7 +548,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operation.
+     * The current state of the operation.
      * </pre>
      *
      * <code>.kindred.v1.LongRunning operation = 1 [json_name = "operation"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks for changes.
+ * A request to watch for changes.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.WatchRequest}
@@ -98,7 +98,7 @@ private static final long serialVersionUID = 0L;
   public static final int KEY_FIELD_NUMBER = 1;
   /**
    * <pre>
-   * One key.
+   * Watches one key.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -110,7 +110,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One key.
+   * Watches one key.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -125,7 +125,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One key.
+   * Watches one key.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -141,7 +141,8 @@ private static final long serialVersionUID = 0L;
   public static final int RANGE_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+   * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+   * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -153,7 +154,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+   * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+   * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -168,7 +170,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+   * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+   * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -185,8 +188,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Go on behind this: WatchResponse.resume_token of a watch of the same target, through any node. At most 16 KiB. Another one: INVALID_ARGUMENT.
-   * Default: from now on.
+   * The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
+   * target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
+   * time.
    * </pre>
    *
    * <code>bytes resume_token = 3 [json_name = "resumeToken"];</code>
@@ -201,7 +205,8 @@ private static final long serialVersionUID = 0L;
   private boolean includeCurrent_ = false;
   /**
    * <pre>
-   * Send all that the target holds first (with a token only if the watch cannot go on there), and again after every gap. Default: false.
+   * Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
+   * initial state is sent only if the watch can't continue from the token. Default: false.
    * </pre>
    *
    * <code>bool include_current = 4 [json_name = "includeCurrent"];</code>
@@ -216,7 +221,7 @@ private static final long serialVersionUID = 0L;
   private boolean omitData_ = false;
   /**
    * <pre>
-   * Leave out Value.data. Default: false.
+   * Whether to leave out `Value.data`. Default: false.
    * </pre>
    *
    * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -453,7 +458,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks for changes.
+   * A request to watch for changes.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.WatchRequest}
@@ -681,7 +686,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Key, io.kindred.v1.Key.Builder, io.kindred.v1.KeyOrBuilder> keyBuilder_;
     /**
      * <pre>
-     * One key.
+     * Watches one key.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -693,7 +698,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One key.
+     * Watches one key.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -715,7 +720,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One key.
+     * Watches one key.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -733,7 +738,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One key.
+     * Watches one key.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -751,7 +756,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One key.
+     * Watches one key.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -778,7 +783,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One key.
+     * Watches one key.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -801,7 +806,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One key.
+     * Watches one key.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -811,7 +816,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One key.
+     * Watches one key.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -829,7 +834,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * One key.
+     * Watches one key.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -857,7 +862,8 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.KeyRange, io.kindred.v1.KeyRange.Builder, io.kindred.v1.KeyRangeOrBuilder> rangeBuilder_;
     /**
      * <pre>
-     * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+     * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -869,7 +875,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+     * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -891,7 +898,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+     * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -909,7 +917,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+     * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -927,7 +936,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+     * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -954,7 +964,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+     * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -977,7 +988,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+     * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -987,7 +999,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+     * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -1005,7 +1018,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+     * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -1032,8 +1046,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Go on behind this: WatchResponse.resume_token of a watch of the same target, through any node. At most 16 KiB. Another one: INVALID_ARGUMENT.
-     * Default: from now on.
+     * The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
+     * target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
+     * time.
      * </pre>
      *
      * <code>bytes resume_token = 3 [json_name = "resumeToken"];</code>
@@ -1045,8 +1060,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Go on behind this: WatchResponse.resume_token of a watch of the same target, through any node. At most 16 KiB. Another one: INVALID_ARGUMENT.
-     * Default: from now on.
+     * The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
+     * target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
+     * time.
      * </pre>
      *
      * <code>bytes resume_token = 3 [json_name = "resumeToken"];</code>
@@ -1062,8 +1078,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Go on behind this: WatchResponse.resume_token of a watch of the same target, through any node. At most 16 KiB. Another one: INVALID_ARGUMENT.
-     * Default: from now on.
+     * The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
+     * target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
+     * time.
      * </pre>
      *
      * <code>bytes resume_token = 3 [json_name = "resumeToken"];</code>
@@ -1079,7 +1096,8 @@ private static final long serialVersionUID = 0L;
     private boolean includeCurrent_ ;
     /**
      * <pre>
-     * Send all that the target holds first (with a token only if the watch cannot go on there), and again after every gap. Default: false.
+     * Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
+     * initial state is sent only if the watch can't continue from the token. Default: false.
      * </pre>
      *
      * <code>bool include_current = 4 [json_name = "includeCurrent"];</code>
@@ -1091,7 +1109,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Send all that the target holds first (with a token only if the watch cannot go on there), and again after every gap. Default: false.
+     * Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
+     * initial state is sent only if the watch can't continue from the token. Default: false.
      * </pre>
      *
      * <code>bool include_current = 4 [json_name = "includeCurrent"];</code>
@@ -1107,7 +1126,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Send all that the target holds first (with a token only if the watch cannot go on there), and again after every gap. Default: false.
+     * Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
+     * initial state is sent only if the watch can't continue from the token. Default: false.
      * </pre>
      *
      * <code>bool include_current = 4 [json_name = "includeCurrent"];</code>
@@ -1123,7 +1143,7 @@ private static final long serialVersionUID = 0L;
     private boolean omitData_ ;
     /**
      * <pre>
-     * Leave out Value.data. Default: false.
+     * Whether to leave out `Value.data`. Default: false.
      * </pre>
      *
      * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -1135,7 +1155,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave out Value.data. Default: false.
+     * Whether to leave out `Value.data`. Default: false.
      * </pre>
      *
      * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -1151,7 +1171,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Leave out Value.data. Default: false.
+     * Whether to leave out `Value.data`. Default: false.
      * </pre>
      *
      * <code>bool omit_data = 5 [json_name = "omitData"];</code>

@@ -12,7 +12,7 @@ public interface WatchRequestOrBuilder extends
 
   /**
    * <pre>
-   * One key.
+   * Watches one key.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -21,7 +21,7 @@ public interface WatchRequestOrBuilder extends
   boolean hasKey();
   /**
    * <pre>
-   * One key.
+   * Watches one key.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -30,7 +30,7 @@ public interface WatchRequestOrBuilder extends
   io.kindred.v1.Key getKey();
   /**
    * <pre>
-   * One key.
+   * Watches one key.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -39,7 +39,8 @@ public interface WatchRequestOrBuilder extends
 
   /**
    * <pre>
-   * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+   * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+   * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -48,7 +49,8 @@ public interface WatchRequestOrBuilder extends
   boolean hasRange();
   /**
    * <pre>
-   * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+   * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+   * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -57,7 +59,8 @@ public interface WatchRequestOrBuilder extends
   io.kindred.v1.KeyRange getRange();
   /**
    * <pre>
-   * All keys of a range, those to come included. A node follows 100 ranges at a time; more: RESOURCE_EXHAUSTED + NODE_OVERLOADED.
+   * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
+   * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -66,8 +69,9 @@ public interface WatchRequestOrBuilder extends
 
   /**
    * <pre>
-   * Go on behind this: WatchResponse.resume_token of a watch of the same target, through any node. At most 16 KiB. Another one: INVALID_ARGUMENT.
-   * Default: from now on.
+   * The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
+   * target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
+   * time.
    * </pre>
    *
    * <code>bytes resume_token = 3 [json_name = "resumeToken"];</code>
@@ -77,7 +81,8 @@ public interface WatchRequestOrBuilder extends
 
   /**
    * <pre>
-   * Send all that the target holds first (with a token only if the watch cannot go on there), and again after every gap. Default: false.
+   * Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
+   * initial state is sent only if the watch can't continue from the token. Default: false.
    * </pre>
    *
    * <code>bool include_current = 4 [json_name = "includeCurrent"];</code>
@@ -87,7 +92,7 @@ public interface WatchRequestOrBuilder extends
 
   /**
    * <pre>
-   * Leave out Value.data. Default: false.
+   * Whether to leave out `Value.data`. Default: false.
    * </pre>
    *
    * <code>bool omit_data = 5 [json_name = "omitData"];</code>

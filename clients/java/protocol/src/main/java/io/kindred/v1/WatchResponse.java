@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Some changes, or a sign of life.
+ * A group of changes, or a heartbeat.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.WatchResponse}
@@ -60,7 +60,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.KeyChange> changes_;
   /**
    * <pre>
-   * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+   * are sent after 10 seconds without a message.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -71,7 +72,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+   * are sent after 10 seconds without a message.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -83,7 +85,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+   * are sent after 10 seconds without a message.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -94,7 +97,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+   * are sent after 10 seconds without a message.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -105,7 +109,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+   * are sent after 10 seconds without a message.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -120,8 +125,9 @@ private static final long serialVersionUID = 0L;
   private boolean gap_ = false;
   /**
    * <pre>
-   * Changes before this message may be missing. With include_current all that exists follows, and what was not sent again until `synced` is gone.
-   * Without it, read the target once `synced` has come.
+   * Whether changes before this message may have been missed. With `include_current`, the server then resends all
+   * existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
+   * wait for `synced` and then read the watched keys yourself.
    * </pre>
    *
    * <code>bool gap = 2 [json_name = "gap"];</code>
@@ -136,8 +142,9 @@ private static final long serialVersionUID = 0L;
   private boolean synced_ = false;
   /**
    * <pre>
-   * With include_current: all that the target held has been sent. Without it: whatever was written before the watch began, and is not sent, is shown
-   * by every read at QUORUM from now on. Comes once after the beginning, and after every gap.
+   * Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
+   * it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
+   * `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
    * </pre>
    *
    * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -152,8 +159,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Timestamp completeUntil_;
   /**
    * <pre>
-   * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-   * replica is unreachable. Unset: not known yet.
+   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+   * unset until the time is known.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -165,8 +173,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-   * replica is unreachable. Unset: not known yet.
+   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+   * unset until the time is known.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -178,8 +187,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-   * replica is unreachable. Unset: not known yet.
+   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+   * unset until the time is known.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -193,8 +203,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Goes on behind this message. Always set. It is good for as long as the replicas remember the changes since: see `watch` in the configuration.
-   * Then the watch begins with a gap.
+   * A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
+   * the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
+   * with a gap.
    * </pre>
    *
    * <code>bytes resume_token = 5 [json_name = "resumeToken"];</code>
@@ -426,7 +437,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Some changes, or a sign of life.
+   * A group of changes, or a heartbeat.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.WatchResponse}
@@ -689,7 +700,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -703,7 +715,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -717,7 +730,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -731,7 +745,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -750,7 +765,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -768,7 +784,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -786,7 +803,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -805,7 +823,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -823,7 +842,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -841,7 +861,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -860,7 +881,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -877,7 +899,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -894,7 +917,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -905,7 +929,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -919,7 +944,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -934,7 +960,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -945,7 +972,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -957,7 +985,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+     * are sent after 10 seconds without a message.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -984,8 +1013,9 @@ private static final long serialVersionUID = 0L;
     private boolean gap_ ;
     /**
      * <pre>
-     * Changes before this message may be missing. With include_current all that exists follows, and what was not sent again until `synced` is gone.
-     * Without it, read the target once `synced` has come.
+     * Whether changes before this message may have been missed. With `include_current`, the server then resends all
+     * existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
+     * wait for `synced` and then read the watched keys yourself.
      * </pre>
      *
      * <code>bool gap = 2 [json_name = "gap"];</code>
@@ -997,8 +1027,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Changes before this message may be missing. With include_current all that exists follows, and what was not sent again until `synced` is gone.
-     * Without it, read the target once `synced` has come.
+     * Whether changes before this message may have been missed. With `include_current`, the server then resends all
+     * existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
+     * wait for `synced` and then read the watched keys yourself.
      * </pre>
      *
      * <code>bool gap = 2 [json_name = "gap"];</code>
@@ -1014,8 +1045,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Changes before this message may be missing. With include_current all that exists follows, and what was not sent again until `synced` is gone.
-     * Without it, read the target once `synced` has come.
+     * Whether changes before this message may have been missed. With `include_current`, the server then resends all
+     * existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
+     * wait for `synced` and then read the watched keys yourself.
      * </pre>
      *
      * <code>bool gap = 2 [json_name = "gap"];</code>
@@ -1031,8 +1063,9 @@ private static final long serialVersionUID = 0L;
     private boolean synced_ ;
     /**
      * <pre>
-     * With include_current: all that the target held has been sent. Without it: whatever was written before the watch began, and is not sent, is shown
-     * by every read at QUORUM from now on. Comes once after the beginning, and after every gap.
+     * Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
+     * it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
+     * `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
      * </pre>
      *
      * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -1044,8 +1077,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With include_current: all that the target held has been sent. Without it: whatever was written before the watch began, and is not sent, is shown
-     * by every read at QUORUM from now on. Comes once after the beginning, and after every gap.
+     * Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
+     * it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
+     * `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
      * </pre>
      *
      * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -1061,8 +1095,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With include_current: all that the target held has been sent. Without it: whatever was written before the watch began, and is not sent, is shown
-     * by every read at QUORUM from now on. Comes once after the beginning, and after every gap.
+     * Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
+     * it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
+     * `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
      * </pre>
      *
      * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -1080,8 +1115,9 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Timestamp, com.google.protobuf.Timestamp.Builder, com.google.protobuf.TimestampOrBuilder> completeUntilBuilder_;
     /**
      * <pre>
-     * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-     * replica is unreachable. Unset: not known yet.
+     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+     * unset until the time is known.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1092,8 +1128,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-     * replica is unreachable. Unset: not known yet.
+     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+     * unset until the time is known.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1108,8 +1145,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-     * replica is unreachable. Unset: not known yet.
+     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+     * unset until the time is known.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1127,8 +1165,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-     * replica is unreachable. Unset: not known yet.
+     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+     * unset until the time is known.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1146,8 +1185,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-     * replica is unreachable. Unset: not known yet.
+     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+     * unset until the time is known.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1172,8 +1212,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-     * replica is unreachable. Unset: not known yet.
+     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+     * unset until the time is known.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1190,8 +1231,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-     * replica is unreachable. Unset: not known yet.
+     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+     * unset until the time is known.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1203,8 +1245,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-     * replica is unreachable. Unset: not known yet.
+     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+     * unset until the time is known.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1219,8 +1262,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-     * replica is unreachable. Unset: not known yet.
+     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+     * unset until the time is known.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1242,8 +1286,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Goes on behind this message. Always set. It is good for as long as the replicas remember the changes since: see `watch` in the configuration.
-     * Then the watch begins with a gap.
+     * A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
+     * the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
+     * with a gap.
      * </pre>
      *
      * <code>bytes resume_token = 5 [json_name = "resumeToken"];</code>
@@ -1255,8 +1300,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Goes on behind this message. Always set. It is good for as long as the replicas remember the changes since: see `watch` in the configuration.
-     * Then the watch begins with a gap.
+     * A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
+     * the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
+     * with a gap.
      * </pre>
      *
      * <code>bytes resume_token = 5 [json_name = "resumeToken"];</code>
@@ -1272,8 +1318,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Goes on behind this message. Always set. It is good for as long as the replicas remember the changes since: see `watch` in the configuration.
-     * Then the watch begins with a gap.
+     * A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
+     * the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
+     * with a gap.
      * </pre>
      *
      * <code>bytes resume_token = 5 [json_name = "resumeToken"];</code>

@@ -12,7 +12,8 @@ public interface WatchResponseOrBuilder extends
 
   /**
    * <pre>
-   * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+   * are sent after 10 seconds without a message.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -21,7 +22,8 @@ public interface WatchResponseOrBuilder extends
       getChangesList();
   /**
    * <pre>
-   * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+   * are sent after 10 seconds without a message.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -29,7 +31,8 @@ public interface WatchResponseOrBuilder extends
   io.kindred.v1.KeyChange getChanges(int index);
   /**
    * <pre>
-   * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+   * are sent after 10 seconds without a message.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -37,7 +40,8 @@ public interface WatchResponseOrBuilder extends
   int getChangesCount();
   /**
    * <pre>
-   * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+   * are sent after 10 seconds without a message.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -46,7 +50,8 @@ public interface WatchResponseOrBuilder extends
       getChangesOrBuilderList();
   /**
    * <pre>
-   * What has changed. Empty in the first message, which comes at once, and in a sign of life, which comes after 10 s of silence.
+   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
+   * are sent after 10 seconds without a message.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -56,8 +61,9 @@ public interface WatchResponseOrBuilder extends
 
   /**
    * <pre>
-   * Changes before this message may be missing. With include_current all that exists follows, and what was not sent again until `synced` is gone.
-   * Without it, read the target once `synced` has come.
+   * Whether changes before this message may have been missed. With `include_current`, the server then resends all
+   * existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
+   * wait for `synced` and then read the watched keys yourself.
    * </pre>
    *
    * <code>bool gap = 2 [json_name = "gap"];</code>
@@ -67,8 +73,9 @@ public interface WatchResponseOrBuilder extends
 
   /**
    * <pre>
-   * With include_current: all that the target held has been sent. Without it: whatever was written before the watch began, and is not sent, is shown
-   * by every read at QUORUM from now on. Comes once after the beginning, and after every gap.
+   * Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
+   * it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
+   * `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
    * </pre>
    *
    * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -78,8 +85,9 @@ public interface WatchResponseOrBuilder extends
 
   /**
    * <pre>
-   * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-   * replica is unreachable. Unset: not known yet.
+   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+   * unset until the time is known.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -88,8 +96,9 @@ public interface WatchResponseOrBuilder extends
   boolean hasCompleteUntil();
   /**
    * <pre>
-   * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-   * replica is unreachable. Unset: not known yet.
+   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+   * unset until the time is known.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -98,8 +107,9 @@ public interface WatchResponseOrBuilder extends
   com.google.protobuf.Timestamp getCompleteUntil();
   /**
    * <pre>
-   * Everything that any replica had taken by this time has been sent, or was there before the watch began. Mostly 10 to 20 s ago, and older when a
-   * replica is unreachable. Unset: not known yet.
+   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
+   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
+   * unset until the time is known.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -108,8 +118,9 @@ public interface WatchResponseOrBuilder extends
 
   /**
    * <pre>
-   * Goes on behind this message. Always set. It is good for as long as the replicas remember the changes since: see `watch` in the configuration.
-   * Then the watch begins with a gap.
+   * A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
+   * the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
+   * with a gap.
    * </pre>
    *
    * <code>bytes resume_token = 5 [json_name = "resumeToken"];</code>

@@ -4,7 +4,7 @@ import static io.grpc.MethodDescriptor.generateFullMethodName;
 
 /**
  * <pre>
- * Follows changes.
+ * Streams changes to keys.
  * </pre>
  */
 @io.grpc.stub.annotations.GrpcGenerated
@@ -107,15 +107,16 @@ public final class WatchServiceGrpc {
 
   /**
    * <pre>
-   * Follows changes.
+   * Streams changes to keys.
    * </pre>
    */
   public interface AsyncService {
 
     /**
      * <pre>
-     * Tells of changes until the client ends it. Every change is contained in a state that is sent, or a gap says that it may not be. The stream ends
-     * with UNAVAILABLE when the node shuts down: go on through another node with the last resume_token.
+     * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
+     * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
+     * Resume it through another node with the last resume token.
      * </pre>
      */
     default void watch(io.kindred.v1.WatchRequest request,
@@ -127,7 +128,7 @@ public final class WatchServiceGrpc {
   /**
    * Base class for the server implementation of the service WatchService.
    * <pre>
-   * Follows changes.
+   * Streams changes to keys.
    * </pre>
    */
   public static abstract class WatchServiceImplBase
@@ -141,7 +142,7 @@ public final class WatchServiceGrpc {
   /**
    * A stub to allow clients to do asynchronous rpc calls to service WatchService.
    * <pre>
-   * Follows changes.
+   * Streams changes to keys.
    * </pre>
    */
   public static final class WatchServiceStub
@@ -159,8 +160,9 @@ public final class WatchServiceGrpc {
 
     /**
      * <pre>
-     * Tells of changes until the client ends it. Every change is contained in a state that is sent, or a gap says that it may not be. The stream ends
-     * with UNAVAILABLE when the node shuts down: go on through another node with the last resume_token.
+     * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
+     * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
+     * Resume it through another node with the last resume token.
      * </pre>
      */
     public void watch(io.kindred.v1.WatchRequest request,
@@ -173,7 +175,7 @@ public final class WatchServiceGrpc {
   /**
    * A stub to allow clients to do synchronous rpc calls to service WatchService.
    * <pre>
-   * Follows changes.
+   * Streams changes to keys.
    * </pre>
    */
   public static final class WatchServiceBlockingV2Stub
@@ -191,8 +193,9 @@ public final class WatchServiceGrpc {
 
     /**
      * <pre>
-     * Tells of changes until the client ends it. Every change is contained in a state that is sent, or a gap says that it may not be. The stream ends
-     * with UNAVAILABLE when the node shuts down: go on through another node with the last resume_token.
+     * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
+     * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
+     * Resume it through another node with the last resume token.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -206,7 +209,7 @@ public final class WatchServiceGrpc {
   /**
    * A stub to allow clients to do limited synchronous rpc calls to service WatchService.
    * <pre>
-   * Follows changes.
+   * Streams changes to keys.
    * </pre>
    */
   public static final class WatchServiceBlockingStub
@@ -224,8 +227,9 @@ public final class WatchServiceGrpc {
 
     /**
      * <pre>
-     * Tells of changes until the client ends it. Every change is contained in a state that is sent, or a gap says that it may not be. The stream ends
-     * with UNAVAILABLE when the node shuts down: go on through another node with the last resume_token.
+     * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
+     * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
+     * Resume it through another node with the last resume token.
      * </pre>
      */
     public java.util.Iterator<io.kindred.v1.WatchResponse> watch(
@@ -238,7 +242,7 @@ public final class WatchServiceGrpc {
   /**
    * A stub to allow clients to do ListenableFuture-style rpc calls to service WatchService.
    * <pre>
-   * Follows changes.
+   * Streams changes to keys.
    * </pre>
    */
   public static final class WatchServiceFutureStub

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Asks to be told of the cluster, now and whenever it changes.
+ * A request to watch the topology.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.WatchTopologyRequest}
@@ -56,7 +56,7 @@ private static final long serialVersionUID = 0L;
   private boolean includeTokens_ = false;
   /**
    * <pre>
-   * Fill Node.tokens. Default: false.
+   * Whether to fill `Node.tokens`. Default: false.
    * </pre>
    *
    * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>
@@ -231,7 +231,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Asks to be told of the cluster, now and whenever it changes.
+   * A request to watch the topology.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.WatchTopologyRequest}
@@ -370,7 +370,7 @@ private static final long serialVersionUID = 0L;
     private boolean includeTokens_ ;
     /**
      * <pre>
-     * Fill Node.tokens. Default: false.
+     * Whether to fill `Node.tokens`. Default: false.
      * </pre>
      *
      * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>
@@ -382,7 +382,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Fill Node.tokens. Default: false.
+     * Whether to fill `Node.tokens`. Default: false.
      * </pre>
      *
      * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>
@@ -398,7 +398,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Fill Node.tokens. Default: false.
+     * Whether to fill `Node.tokens`. Default: false.
      * </pre>
      *
      * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>

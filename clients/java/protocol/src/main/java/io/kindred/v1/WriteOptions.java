@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * How a write is carried out. Every field may be left out; unset means the defaults of the bucket.
+ * Options for a write. All fields are optional, and unset fields use the bucket's defaults.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.WriteOptions}
@@ -101,7 +101,7 @@ private static final long serialVersionUID = 0L;
   public static final int CONSISTENCY_FIELD_NUMBER = 1;
   /**
    * <pre>
-   * A named level. UNSPECIFIED: Bucket.default_write.
+   * A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -112,7 +112,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A named level. UNSPECIFIED: Bucket.default_write.
+   * A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -126,7 +126,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A named level. UNSPECIFIED: Bucket.default_write.
+   * A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -144,7 +144,8 @@ private static final long serialVersionUID = 0L;
   public static final int REPLICAS_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * An explicit number W of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+   * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+   * (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -156,7 +157,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * An explicit number W of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+   * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+   * (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -174,7 +176,7 @@ private static final long serialVersionUID = 0L;
   private int handoff_ = 0;
   /**
    * <pre>
-   * Whether nodes that stand in for absent replicas count. Default: Bucket.default_handoff.
+   * Whether fallback nodes count toward the consistency level. Default: `Bucket.default_handoff`.
    * </pre>
    *
    * <code>.kindred.v1.Handoff handoff = 3 [json_name = "handoff"];</code>
@@ -185,7 +187,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Whether nodes that stand in for absent replicas count. Default: Bucket.default_handoff.
+   * Whether fallback nodes count toward the consistency level. Default: `Bucket.default_handoff`.
    * </pre>
    *
    * <code>.kindred.v1.Handoff handoff = 3 [json_name = "handoff"];</code>
@@ -200,7 +202,7 @@ private static final long serialVersionUID = 0L;
   private int durability_ = 0;
   /**
    * <pre>
-   * When an acknowledgement counts. Default: Bucket.default_durability.
+   * How durably the replicas must store the write. Default: `Bucket.default_durability`.
    * </pre>
    *
    * <code>.kindred.v1.Durability durability = 4 [json_name = "durability"];</code>
@@ -211,7 +213,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * When an acknowledgement counts. Default: Bucket.default_durability.
+   * How durably the replicas must store the write. Default: `Bucket.default_durability`.
    * </pre>
    *
    * <code>.kindred.v1.Durability durability = 4 [json_name = "durability"];</code>
@@ -226,10 +228,10 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString requestId_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * Exactly 16 bytes, random, chosen by the client: the same for every retry of one logical write. A
-   * write with a request id counts once, however often and through whichever nodes it is sent, for
-   * as long as the version it made is held (and a short while after). The same id with another body:
-   * INVALID_ARGUMENT + REQUEST_ID_REUSED. Default: empty, and a retry may count twice.
+   * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
+   * counts only once, no matter how often or through which nodes you send it, for as long as the version that it
+   * created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
+   * (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
    * </pre>
    *
    * <code>bytes request_id = 5 [json_name = "requestId"];</code>
@@ -244,9 +246,10 @@ private static final long serialVersionUID = 0L;
   private boolean retry_ = false;
   /**
    * <pre>
-   * Says that this write may have been sent before, with the same request_id. Updates need it (see UpdateRequest.options), and all writes to
-   * linearizable buckets: they remember the last 32 requests of a key, and say so when an older one can no longer be told from a new one
-   * (REQUEST_FORGOTTEN). Default: false.
+   * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
+   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
+   * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
+   * (`REQUEST_FORGOTTEN`). Default: false.
    * </pre>
    *
    * <code>optional bool retry = 7 [json_name = "retry"];</code>
@@ -258,9 +261,10 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Says that this write may have been sent before, with the same request_id. Updates need it (see UpdateRequest.options), and all writes to
-   * linearizable buckets: they remember the last 32 requests of a key, and say so when an older one can no longer be told from a new one
-   * (REQUEST_FORGOTTEN). Default: false.
+   * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
+   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
+   * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
+   * (`REQUEST_FORGOTTEN`). Default: false.
    * </pre>
    *
    * <code>optional bool retry = 7 [json_name = "retry"];</code>
@@ -512,7 +516,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How a write is carried out. Every field may be left out; unset means the defaults of the bucket.
+   * Options for a write. All fields are optional, and unset fields use the bucket's defaults.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.WriteOptions}
@@ -736,7 +740,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * A named level. UNSPECIFIED: Bucket.default_write.
+     * A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -748,7 +752,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A named level. UNSPECIFIED: Bucket.default_write.
+     * A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -763,7 +767,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A named level. UNSPECIFIED: Bucket.default_write.
+     * A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -778,7 +782,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A named level. UNSPECIFIED: Bucket.default_write.
+     * A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -795,7 +799,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A named level. UNSPECIFIED: Bucket.default_write.
+     * A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -812,7 +816,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A named level. UNSPECIFIED: Bucket.default_write.
+     * A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -829,7 +833,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * An explicit number W of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+     * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+     * (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -840,7 +845,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An explicit number W of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+     * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+     * (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -854,7 +860,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An explicit number W of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+     * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+     * (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -870,7 +877,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An explicit number W of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+     * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+     * (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -888,7 +896,7 @@ private static final long serialVersionUID = 0L;
     private int handoff_ = 0;
     /**
      * <pre>
-     * Whether nodes that stand in for absent replicas count. Default: Bucket.default_handoff.
+     * Whether fallback nodes count toward the consistency level. Default: `Bucket.default_handoff`.
      * </pre>
      *
      * <code>.kindred.v1.Handoff handoff = 3 [json_name = "handoff"];</code>
@@ -899,7 +907,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether nodes that stand in for absent replicas count. Default: Bucket.default_handoff.
+     * Whether fallback nodes count toward the consistency level. Default: `Bucket.default_handoff`.
      * </pre>
      *
      * <code>.kindred.v1.Handoff handoff = 3 [json_name = "handoff"];</code>
@@ -914,7 +922,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether nodes that stand in for absent replicas count. Default: Bucket.default_handoff.
+     * Whether fallback nodes count toward the consistency level. Default: `Bucket.default_handoff`.
      * </pre>
      *
      * <code>.kindred.v1.Handoff handoff = 3 [json_name = "handoff"];</code>
@@ -927,7 +935,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether nodes that stand in for absent replicas count. Default: Bucket.default_handoff.
+     * Whether fallback nodes count toward the consistency level. Default: `Bucket.default_handoff`.
      * </pre>
      *
      * <code>.kindred.v1.Handoff handoff = 3 [json_name = "handoff"];</code>
@@ -944,7 +952,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether nodes that stand in for absent replicas count. Default: Bucket.default_handoff.
+     * Whether fallback nodes count toward the consistency level. Default: `Bucket.default_handoff`.
      * </pre>
      *
      * <code>.kindred.v1.Handoff handoff = 3 [json_name = "handoff"];</code>
@@ -960,7 +968,7 @@ private static final long serialVersionUID = 0L;
     private int durability_ = 0;
     /**
      * <pre>
-     * When an acknowledgement counts. Default: Bucket.default_durability.
+     * How durably the replicas must store the write. Default: `Bucket.default_durability`.
      * </pre>
      *
      * <code>.kindred.v1.Durability durability = 4 [json_name = "durability"];</code>
@@ -971,7 +979,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When an acknowledgement counts. Default: Bucket.default_durability.
+     * How durably the replicas must store the write. Default: `Bucket.default_durability`.
      * </pre>
      *
      * <code>.kindred.v1.Durability durability = 4 [json_name = "durability"];</code>
@@ -986,7 +994,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When an acknowledgement counts. Default: Bucket.default_durability.
+     * How durably the replicas must store the write. Default: `Bucket.default_durability`.
      * </pre>
      *
      * <code>.kindred.v1.Durability durability = 4 [json_name = "durability"];</code>
@@ -999,7 +1007,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When an acknowledgement counts. Default: Bucket.default_durability.
+     * How durably the replicas must store the write. Default: `Bucket.default_durability`.
      * </pre>
      *
      * <code>.kindred.v1.Durability durability = 4 [json_name = "durability"];</code>
@@ -1016,7 +1024,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When an acknowledgement counts. Default: Bucket.default_durability.
+     * How durably the replicas must store the write. Default: `Bucket.default_durability`.
      * </pre>
      *
      * <code>.kindred.v1.Durability durability = 4 [json_name = "durability"];</code>
@@ -1032,10 +1040,10 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString requestId_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * Exactly 16 bytes, random, chosen by the client: the same for every retry of one logical write. A
-     * write with a request id counts once, however often and through whichever nodes it is sent, for
-     * as long as the version it made is held (and a short while after). The same id with another body:
-     * INVALID_ARGUMENT + REQUEST_ID_REUSED. Default: empty, and a retry may count twice.
+     * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
+     * counts only once, no matter how often or through which nodes you send it, for as long as the version that it
+     * created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
+     * (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
      * </pre>
      *
      * <code>bytes request_id = 5 [json_name = "requestId"];</code>
@@ -1047,10 +1055,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Exactly 16 bytes, random, chosen by the client: the same for every retry of one logical write. A
-     * write with a request id counts once, however often and through whichever nodes it is sent, for
-     * as long as the version it made is held (and a short while after). The same id with another body:
-     * INVALID_ARGUMENT + REQUEST_ID_REUSED. Default: empty, and a retry may count twice.
+     * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
+     * counts only once, no matter how often or through which nodes you send it, for as long as the version that it
+     * created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
+     * (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
      * </pre>
      *
      * <code>bytes request_id = 5 [json_name = "requestId"];</code>
@@ -1066,10 +1074,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Exactly 16 bytes, random, chosen by the client: the same for every retry of one logical write. A
-     * write with a request id counts once, however often and through whichever nodes it is sent, for
-     * as long as the version it made is held (and a short while after). The same id with another body:
-     * INVALID_ARGUMENT + REQUEST_ID_REUSED. Default: empty, and a retry may count twice.
+     * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
+     * counts only once, no matter how often or through which nodes you send it, for as long as the version that it
+     * created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
+     * (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
      * </pre>
      *
      * <code>bytes request_id = 5 [json_name = "requestId"];</code>
@@ -1085,9 +1093,10 @@ private static final long serialVersionUID = 0L;
     private boolean retry_ ;
     /**
      * <pre>
-     * Says that this write may have been sent before, with the same request_id. Updates need it (see UpdateRequest.options), and all writes to
-     * linearizable buckets: they remember the last 32 requests of a key, and say so when an older one can no longer be told from a new one
-     * (REQUEST_FORGOTTEN). Default: false.
+     * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
+     * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
+     * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
+     * (`REQUEST_FORGOTTEN`). Default: false.
      * </pre>
      *
      * <code>optional bool retry = 7 [json_name = "retry"];</code>
@@ -1099,9 +1108,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Says that this write may have been sent before, with the same request_id. Updates need it (see UpdateRequest.options), and all writes to
-     * linearizable buckets: they remember the last 32 requests of a key, and say so when an older one can no longer be told from a new one
-     * (REQUEST_FORGOTTEN). Default: false.
+     * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
+     * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
+     * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
+     * (`REQUEST_FORGOTTEN`). Default: false.
      * </pre>
      *
      * <code>optional bool retry = 7 [json_name = "retry"];</code>
@@ -1113,9 +1123,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Says that this write may have been sent before, with the same request_id. Updates need it (see UpdateRequest.options), and all writes to
-     * linearizable buckets: they remember the last 32 requests of a key, and say so when an older one can no longer be told from a new one
-     * (REQUEST_FORGOTTEN). Default: false.
+     * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
+     * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
+     * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
+     * (`REQUEST_FORGOTTEN`). Default: false.
      * </pre>
      *
      * <code>optional bool retry = 7 [json_name = "retry"];</code>
@@ -1131,9 +1142,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Says that this write may have been sent before, with the same request_id. Updates need it (see UpdateRequest.options), and all writes to
-     * linearizable buckets: they remember the last 32 requests of a key, and say so when an older one can no longer be told from a new one
-     * (REQUEST_FORGOTTEN). Default: false.
+     * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
+     * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
+     * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
+     * (`REQUEST_FORGOTTEN`). Default: false.
      * </pre>
      *
      * <code>optional bool retry = 7 [json_name = "retry"];</code>

@@ -12,7 +12,7 @@ public interface WriteOptionsOrBuilder extends
 
   /**
    * <pre>
-   * A named level. UNSPECIFIED: Bucket.default_write.
+   * A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -21,7 +21,7 @@ public interface WriteOptionsOrBuilder extends
   boolean hasConsistency();
   /**
    * <pre>
-   * A named level. UNSPECIFIED: Bucket.default_write.
+   * A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -30,7 +30,7 @@ public interface WriteOptionsOrBuilder extends
   int getConsistencyValue();
   /**
    * <pre>
-   * A named level. UNSPECIFIED: Bucket.default_write.
+   * A named consistency level. If it is unspecified, the write uses `Bucket.default_write`.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel consistency = 1 [json_name = "consistency"];</code>
@@ -40,7 +40,8 @@ public interface WriteOptionsOrBuilder extends
 
   /**
    * <pre>
-   * An explicit number W of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+   * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+   * (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -49,7 +50,8 @@ public interface WriteOptionsOrBuilder extends
   boolean hasReplicas();
   /**
    * <pre>
-   * An explicit number W of replicas: 1 to N. Else: INVALID_ARGUMENT + INVALID_REQUEST.
+   * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
+   * (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -59,7 +61,7 @@ public interface WriteOptionsOrBuilder extends
 
   /**
    * <pre>
-   * Whether nodes that stand in for absent replicas count. Default: Bucket.default_handoff.
+   * Whether fallback nodes count toward the consistency level. Default: `Bucket.default_handoff`.
    * </pre>
    *
    * <code>.kindred.v1.Handoff handoff = 3 [json_name = "handoff"];</code>
@@ -68,7 +70,7 @@ public interface WriteOptionsOrBuilder extends
   int getHandoffValue();
   /**
    * <pre>
-   * Whether nodes that stand in for absent replicas count. Default: Bucket.default_handoff.
+   * Whether fallback nodes count toward the consistency level. Default: `Bucket.default_handoff`.
    * </pre>
    *
    * <code>.kindred.v1.Handoff handoff = 3 [json_name = "handoff"];</code>
@@ -78,7 +80,7 @@ public interface WriteOptionsOrBuilder extends
 
   /**
    * <pre>
-   * When an acknowledgement counts. Default: Bucket.default_durability.
+   * How durably the replicas must store the write. Default: `Bucket.default_durability`.
    * </pre>
    *
    * <code>.kindred.v1.Durability durability = 4 [json_name = "durability"];</code>
@@ -87,7 +89,7 @@ public interface WriteOptionsOrBuilder extends
   int getDurabilityValue();
   /**
    * <pre>
-   * When an acknowledgement counts. Default: Bucket.default_durability.
+   * How durably the replicas must store the write. Default: `Bucket.default_durability`.
    * </pre>
    *
    * <code>.kindred.v1.Durability durability = 4 [json_name = "durability"];</code>
@@ -97,10 +99,10 @@ public interface WriteOptionsOrBuilder extends
 
   /**
    * <pre>
-   * Exactly 16 bytes, random, chosen by the client: the same for every retry of one logical write. A
-   * write with a request id counts once, however often and through whichever nodes it is sent, for
-   * as long as the version it made is held (and a short while after). The same id with another body:
-   * INVALID_ARGUMENT + REQUEST_ID_REUSED. Default: empty, and a retry may count twice.
+   * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
+   * counts only once, no matter how often or through which nodes you send it, for as long as the version that it
+   * created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
+   * (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
    * </pre>
    *
    * <code>bytes request_id = 5 [json_name = "requestId"];</code>
@@ -110,9 +112,10 @@ public interface WriteOptionsOrBuilder extends
 
   /**
    * <pre>
-   * Says that this write may have been sent before, with the same request_id. Updates need it (see UpdateRequest.options), and all writes to
-   * linearizable buckets: they remember the last 32 requests of a key, and say so when an older one can no longer be told from a new one
-   * (REQUEST_FORGOTTEN). Default: false.
+   * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
+   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
+   * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
+   * (`REQUEST_FORGOTTEN`). Default: false.
    * </pre>
    *
    * <code>optional bool retry = 7 [json_name = "retry"];</code>
@@ -121,9 +124,10 @@ public interface WriteOptionsOrBuilder extends
   boolean hasRetry();
   /**
    * <pre>
-   * Says that this write may have been sent before, with the same request_id. Updates need it (see UpdateRequest.options), and all writes to
-   * linearizable buckets: they remember the last 32 requests of a key, and say so when an older one can no longer be told from a new one
-   * (REQUEST_FORGOTTEN). Default: false.
+   * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
+   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
+   * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
+   * (`REQUEST_FORGOTTEN`). Default: false.
    * </pre>
    *
    * <code>optional bool retry = 7 [json_name = "retry"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What a failed call means for the write it asked for.
+ * Whether a failed write was applied.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.WriteOutcome}
@@ -25,7 +25,7 @@ public enum WriteOutcome
   WRITE_OUTCOME_UNSPECIFIED(0),
   /**
    * <pre>
-   * The write did not happen and will never become visible.
+   * The write was not applied and will never become visible.
    * </pre>
    *
    * <code>WRITE_OUTCOME_NOT_APPLIED = 1;</code>
@@ -33,8 +33,8 @@ public enum WriteOutcome
   WRITE_OUTCOME_NOT_APPLIED(1),
   /**
    * <pre>
-   * Some replica may hold the write, and repair may make it visible later. Ask GetWriteOutcome, or
-   * send it again with the same request id.
+   * A replica may have stored the write, and repair may make it visible later. Call `GetWriteOutcome`, or retry with
+   * the same request ID.
    * </pre>
    *
    * <code>WRITE_OUTCOME_UNKNOWN = 2;</code>
@@ -62,7 +62,7 @@ public enum WriteOutcome
   public static final int WRITE_OUTCOME_UNSPECIFIED_VALUE = 0;
   /**
    * <pre>
-   * The write did not happen and will never become visible.
+   * The write was not applied and will never become visible.
    * </pre>
    *
    * <code>WRITE_OUTCOME_NOT_APPLIED = 1;</code>
@@ -70,8 +70,8 @@ public enum WriteOutcome
   public static final int WRITE_OUTCOME_NOT_APPLIED_VALUE = 1;
   /**
    * <pre>
-   * Some replica may hold the write, and repair may make it visible later. Ask GetWriteOutcome, or
-   * send it again with the same request id.
+   * A replica may have stored the write, and repair may make it visible later. Call `GetWriteOutcome`, or retry with
+   * the same request ID.
    * </pre>
    *
    * <code>WRITE_OUTCOME_UNKNOWN = 2;</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * How far a write had come when the client was answered. It goes on to all N replicas afterwards.
+ * How far a write had been replicated when the server responded. Replication to all N replicas continues afterward.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.WriteReport}
@@ -58,8 +58,8 @@ private static final long serialVersionUID = 0L;
   private int achieved_ = 0;
   /**
    * <pre>
-   * The level that was met: the one requested or the bucket's default. UNSPECIFIED if an explicit
-   * number of replicas was requested.
+   * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
+   * gave an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -70,8 +70,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The level that was met: the one requested or the bucket's default. UNSPECIFIED if an explicit
-   * number of replicas was requested.
+   * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
+   * gave an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -86,7 +86,7 @@ private static final long serialVersionUID = 0L;
   private int acked_ = 0;
   /**
    * <pre>
-   * How many replicas of the key had acknowledged.
+   * The number of replicas that had acknowledged the write.
    * </pre>
    *
    * <code>uint32 acked = 2 [json_name = "acked"];</code>
@@ -101,8 +101,8 @@ private static final long serialVersionUID = 0L;
   private int hinted_ = 0;
   /**
    * <pre>
-   * How many hints were stored durably for replicas that are away. They count at ANY and with
-   * HANDOFF_SLOPPY only.
+   * The number of hints that were stored durably for unavailable replicas. Hints count toward the consistency level
+   * only at `ANY` or with `HANDOFF_SLOPPY`.
    * </pre>
    *
    * <code>uint32 hinted = 3 [json_name = "hinted"];</code>
@@ -117,7 +117,7 @@ private static final long serialVersionUID = 0L;
   private int synced_ = 0;
   /**
    * <pre>
-   * How many of `acked` came after an fsync.
+   * The number of acknowledging replicas that had flushed the write to disk with fsync.
    * </pre>
    *
    * <code>uint32 synced = 4 [json_name = "synced"];</code>
@@ -132,7 +132,8 @@ private static final long serialVersionUID = 0L;
   private boolean replayed_ = false;
   /**
    * <pre>
-   * The request id was known already: this is the answer of the earlier write, nothing new was made.
+   * Whether the server recognized the request ID. If so, the response describes the earlier write, and no new version
+   * was created.
    * </pre>
    *
    * <code>bool replayed = 5 [json_name = "replayed"];</code>
@@ -148,7 +149,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object coordinator_ = "";
   /**
    * <pre>
-   * The id of the node that coordinated the write.
+   * The ID of the node that coordinated the write.
    * </pre>
    *
    * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -169,7 +170,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The id of the node that coordinated the write.
+   * The ID of the node that coordinated the write.
    * </pre>
    *
    * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -194,7 +195,7 @@ private static final long serialVersionUID = 0L;
   private long topologyEpoch_ = 0L;
   /**
    * <pre>
-   * The version of the cluster layout that decided which replicas were written.
+   * The map version that determined which replicas were written.
    * </pre>
    *
    * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>
@@ -434,7 +435,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far a write had come when the client was answered. It goes on to all N replicas afterwards.
+   * How far a write had been replicated when the server responded. Replication to all N replicas continues afterward.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.WriteReport}
@@ -647,8 +648,8 @@ private static final long serialVersionUID = 0L;
     private int achieved_ = 0;
     /**
      * <pre>
-     * The level that was met: the one requested or the bucket's default. UNSPECIFIED if an explicit
-     * number of replicas was requested.
+     * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
+     * gave an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -659,8 +660,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level that was met: the one requested or the bucket's default. UNSPECIFIED if an explicit
-     * number of replicas was requested.
+     * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
+     * gave an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -675,8 +676,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level that was met: the one requested or the bucket's default. UNSPECIFIED if an explicit
-     * number of replicas was requested.
+     * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
+     * gave an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -689,8 +690,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level that was met: the one requested or the bucket's default. UNSPECIFIED if an explicit
-     * number of replicas was requested.
+     * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
+     * gave an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -707,8 +708,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The level that was met: the one requested or the bucket's default. UNSPECIFIED if an explicit
-     * number of replicas was requested.
+     * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
+     * gave an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -724,7 +725,7 @@ private static final long serialVersionUID = 0L;
     private int acked_ ;
     /**
      * <pre>
-     * How many replicas of the key had acknowledged.
+     * The number of replicas that had acknowledged the write.
      * </pre>
      *
      * <code>uint32 acked = 2 [json_name = "acked"];</code>
@@ -736,7 +737,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas of the key had acknowledged.
+     * The number of replicas that had acknowledged the write.
      * </pre>
      *
      * <code>uint32 acked = 2 [json_name = "acked"];</code>
@@ -752,7 +753,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas of the key had acknowledged.
+     * The number of replicas that had acknowledged the write.
      * </pre>
      *
      * <code>uint32 acked = 2 [json_name = "acked"];</code>
@@ -768,8 +769,8 @@ private static final long serialVersionUID = 0L;
     private int hinted_ ;
     /**
      * <pre>
-     * How many hints were stored durably for replicas that are away. They count at ANY and with
-     * HANDOFF_SLOPPY only.
+     * The number of hints that were stored durably for unavailable replicas. Hints count toward the consistency level
+     * only at `ANY` or with `HANDOFF_SLOPPY`.
      * </pre>
      *
      * <code>uint32 hinted = 3 [json_name = "hinted"];</code>
@@ -781,8 +782,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many hints were stored durably for replicas that are away. They count at ANY and with
-     * HANDOFF_SLOPPY only.
+     * The number of hints that were stored durably for unavailable replicas. Hints count toward the consistency level
+     * only at `ANY` or with `HANDOFF_SLOPPY`.
      * </pre>
      *
      * <code>uint32 hinted = 3 [json_name = "hinted"];</code>
@@ -798,8 +799,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many hints were stored durably for replicas that are away. They count at ANY and with
-     * HANDOFF_SLOPPY only.
+     * The number of hints that were stored durably for unavailable replicas. Hints count toward the consistency level
+     * only at `ANY` or with `HANDOFF_SLOPPY`.
      * </pre>
      *
      * <code>uint32 hinted = 3 [json_name = "hinted"];</code>
@@ -815,7 +816,7 @@ private static final long serialVersionUID = 0L;
     private int synced_ ;
     /**
      * <pre>
-     * How many of `acked` came after an fsync.
+     * The number of acknowledging replicas that had flushed the write to disk with fsync.
      * </pre>
      *
      * <code>uint32 synced = 4 [json_name = "synced"];</code>
@@ -827,7 +828,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many of `acked` came after an fsync.
+     * The number of acknowledging replicas that had flushed the write to disk with fsync.
      * </pre>
      *
      * <code>uint32 synced = 4 [json_name = "synced"];</code>
@@ -843,7 +844,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many of `acked` came after an fsync.
+     * The number of acknowledging replicas that had flushed the write to disk with fsync.
      * </pre>
      *
      * <code>uint32 synced = 4 [json_name = "synced"];</code>
@@ -859,7 +860,8 @@ private static final long serialVersionUID = 0L;
     private boolean replayed_ ;
     /**
      * <pre>
-     * The request id was known already: this is the answer of the earlier write, nothing new was made.
+     * Whether the server recognized the request ID. If so, the response describes the earlier write, and no new version
+     * was created.
      * </pre>
      *
      * <code>bool replayed = 5 [json_name = "replayed"];</code>
@@ -871,7 +873,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The request id was known already: this is the answer of the earlier write, nothing new was made.
+     * Whether the server recognized the request ID. If so, the response describes the earlier write, and no new version
+     * was created.
      * </pre>
      *
      * <code>bool replayed = 5 [json_name = "replayed"];</code>
@@ -887,7 +890,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The request id was known already: this is the answer of the earlier write, nothing new was made.
+     * Whether the server recognized the request ID. If so, the response describes the earlier write, and no new version
+     * was created.
      * </pre>
      *
      * <code>bool replayed = 5 [json_name = "replayed"];</code>
@@ -903,7 +907,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object coordinator_ = "";
     /**
      * <pre>
-     * The id of the node that coordinated the write.
+     * The ID of the node that coordinated the write.
      * </pre>
      *
      * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -923,7 +927,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node that coordinated the write.
+     * The ID of the node that coordinated the write.
      * </pre>
      *
      * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -944,7 +948,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node that coordinated the write.
+     * The ID of the node that coordinated the write.
      * </pre>
      *
      * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -961,7 +965,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node that coordinated the write.
+     * The ID of the node that coordinated the write.
      * </pre>
      *
      * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -975,7 +979,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The id of the node that coordinated the write.
+     * The ID of the node that coordinated the write.
      * </pre>
      *
      * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -995,7 +999,7 @@ private static final long serialVersionUID = 0L;
     private long topologyEpoch_ ;
     /**
      * <pre>
-     * The version of the cluster layout that decided which replicas were written.
+     * The map version that determined which replicas were written.
      * </pre>
      *
      * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>
@@ -1007,7 +1011,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The version of the cluster layout that decided which replicas were written.
+     * The map version that determined which replicas were written.
      * </pre>
      *
      * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>
@@ -1023,7 +1027,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The version of the cluster layout that decided which replicas were written.
+     * The map version that determined which replicas were written.
      * </pre>
      *
      * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>

@@ -12,8 +12,8 @@ public interface WriteReportOrBuilder extends
 
   /**
    * <pre>
-   * The level that was met: the one requested or the bucket's default. UNSPECIFIED if an explicit
-   * number of replicas was requested.
+   * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
+   * gave an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -22,8 +22,8 @@ public interface WriteReportOrBuilder extends
   int getAchievedValue();
   /**
    * <pre>
-   * The level that was met: the one requested or the bucket's default. UNSPECIFIED if an explicit
-   * number of replicas was requested.
+   * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
+   * gave an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -33,7 +33,7 @@ public interface WriteReportOrBuilder extends
 
   /**
    * <pre>
-   * How many replicas of the key had acknowledged.
+   * The number of replicas that had acknowledged the write.
    * </pre>
    *
    * <code>uint32 acked = 2 [json_name = "acked"];</code>
@@ -43,8 +43,8 @@ public interface WriteReportOrBuilder extends
 
   /**
    * <pre>
-   * How many hints were stored durably for replicas that are away. They count at ANY and with
-   * HANDOFF_SLOPPY only.
+   * The number of hints that were stored durably for unavailable replicas. Hints count toward the consistency level
+   * only at `ANY` or with `HANDOFF_SLOPPY`.
    * </pre>
    *
    * <code>uint32 hinted = 3 [json_name = "hinted"];</code>
@@ -54,7 +54,7 @@ public interface WriteReportOrBuilder extends
 
   /**
    * <pre>
-   * How many of `acked` came after an fsync.
+   * The number of acknowledging replicas that had flushed the write to disk with fsync.
    * </pre>
    *
    * <code>uint32 synced = 4 [json_name = "synced"];</code>
@@ -64,7 +64,8 @@ public interface WriteReportOrBuilder extends
 
   /**
    * <pre>
-   * The request id was known already: this is the answer of the earlier write, nothing new was made.
+   * Whether the server recognized the request ID. If so, the response describes the earlier write, and no new version
+   * was created.
    * </pre>
    *
    * <code>bool replayed = 5 [json_name = "replayed"];</code>
@@ -74,7 +75,7 @@ public interface WriteReportOrBuilder extends
 
   /**
    * <pre>
-   * The id of the node that coordinated the write.
+   * The ID of the node that coordinated the write.
    * </pre>
    *
    * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -83,7 +84,7 @@ public interface WriteReportOrBuilder extends
   java.lang.String getCoordinator();
   /**
    * <pre>
-   * The id of the node that coordinated the write.
+   * The ID of the node that coordinated the write.
    * </pre>
    *
    * <code>string coordinator = 6 [json_name = "coordinator"];</code>
@@ -94,7 +95,7 @@ public interface WriteReportOrBuilder extends
 
   /**
    * <pre>
-   * The version of the cluster layout that decided which replicas were written.
+   * The map version that determined which replicas were written.
    * </pre>
    *
    * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>
