@@ -51,8 +51,7 @@ final class Answers {
         ? Optional.of(
             typeMismatch(
                 answer,
-                "the key holds a CRDT: read it with counter, set or another"
-                    + " data type method"))
+                "the key holds a CRDT: read it with counter, set or another" + " data type method"))
         : Optional.empty();
   }
 

@@ -85,7 +85,9 @@ public sealed interface GetResult permits GetResult.Found, GetResult.Conflict, G
   record Found(Version version, CausalContext context, ReadReport report, OptionalLong revision)
       implements GetResult {
     public Found {
-      version.value().orElseThrow(() -> new IllegalArgumentException("the version must have a value"));
+      version
+          .value()
+          .orElseThrow(() -> new IllegalArgumentException("the version must have a value"));
       Objects.requireNonNull(context, "context");
       Objects.requireNonNull(report, "report");
     }

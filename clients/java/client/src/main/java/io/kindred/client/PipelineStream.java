@@ -201,7 +201,8 @@ final class PipelineStream {
     owner.ended(this);
     sent.forEach(operation -> owner.leftBehind(operation, failure));
     // These operations were never sent, so they can't have caused the stream to end.
-    AttemptFailure notBegun = notSent("the stream ended before the operation was sent: " + failure.message());
+    AttemptFailure notBegun =
+        notSent("the stream ended before the operation was sent: " + failure.message());
     unsent.forEach(operation -> owner.failed(operation, notBegun));
   }
 

@@ -139,7 +139,8 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
       error =
           attempts.finallyFailed(
               AttemptFailure.ofCall(
-                  Status.DEADLINE_EXCEEDED.withDescription("timed out waiting for a pipeline response"),
+                  Status.DEADLINE_EXCEEDED.withDescription(
+                      "timed out waiting for a pipeline response"),
                   new Metadata(),
                   true,
                   endpoint == null ? "" : endpoint.address()));

@@ -49,8 +49,7 @@ public final class Outcomes {
       return "stored";
     }
     if (failure.reason() == ErrorReason.KEY_EXISTS) {
-      return "rejected and not applied: "
-          + (failure.outcome() == WriteOutcome.NOT_APPLIED);
+      return "rejected and not applied: " + (failure.outcome() == WriteOutcome.NOT_APPLIED);
     }
     return failure.getMessage();
   }

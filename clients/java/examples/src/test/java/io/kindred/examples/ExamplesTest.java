@@ -68,8 +68,7 @@ class ExamplesTest {
 
   @Test
   void outcomes() {
-    assertEquals(
-        List.of("seen: true", "rejected and not applied: true"), run(Outcomes::main));
+    assertEquals(List.of("seen: true", "rejected and not applied: true"), run(Outcomes::main));
   }
 
   @Test

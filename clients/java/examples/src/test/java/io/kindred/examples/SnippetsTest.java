@@ -27,7 +27,8 @@ class SnippetsTest {
             .toList();
     assertTrue(snippets.size() >= 2, () -> "only " + snippets.size() + " snippets");
     for (String snippet : snippets) {
-      assertTrue(program.contains(snippet), () -> "Snippets.java is missing this snippet:\n" + snippet);
+      assertTrue(
+          program.contains(snippet), () -> "Snippets.java is missing this snippet:\n" + snippet);
     }
   }
 }
