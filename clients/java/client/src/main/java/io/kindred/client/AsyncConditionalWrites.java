@@ -83,14 +83,14 @@ public final class AsyncConditionalWrites {
     return engine.write(
         KeyValueServiceGrpc.getPutMethod(),
         request,
-        Requests::repeated,
+        Requests::asRetry,
         key,
         attempts,
-        answer ->
-            Answers.conditional(
-                answer.getApplied(),
-                Answers.put(answer),
-                current(answer.hasCurrent(), answer.getCurrent()),
+        response ->
+            Responses.conditional(
+                response.getApplied(),
+                Responses.put(response),
+                current(response.hasCurrent(), response.getCurrent()),
                 outcome(attempts)));
   }
 
@@ -111,19 +111,19 @@ public final class AsyncConditionalWrites {
     return engine.write(
         KeyValueServiceGrpc.getDeleteMethod(),
         request,
-        Requests::repeated,
+        Requests::asRetry,
         key,
         attempts,
-        answer ->
-            Answers.conditional(
-                answer.getApplied(),
-                Answers.delete(answer),
-                current(answer.hasCurrent(), answer.getCurrent()),
+        response ->
+            Responses.conditional(
+                response.getApplied(),
+                Responses.delete(response),
+                current(response.hasCurrent(), response.getCurrent()),
                 outcome(attempts)));
   }
 
-  private static Optional<GetResponse> current(boolean isThere, GetResponse current) {
-    return isThere ? Optional.of(current) : Optional.empty();
+  private static Optional<GetResponse> current(boolean present, GetResponse current) {
+    return present ? Optional.of(current) : Optional.empty();
   }
 
   /**

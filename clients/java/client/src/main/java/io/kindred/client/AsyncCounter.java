@@ -25,18 +25,18 @@ public final class AsyncCounter {
   private final LongFunction<CompletableFuture<Long>> call;
 
   /** Receives each amount that was counted after its caller canceled. */
-  private final LongConsumer leaveOut;
+  private final LongConsumer undo;
 
-  /** Additions that have not been sent yet. Guards itself and {@link #underWay}. */
+  /** Additions that have not been sent yet. Guards itself and {@link #inFlight}. */
   private final Queue<Addition> waiting = new ArrayDeque<>();
 
-  private boolean underWay;
+  private boolean inFlight;
 
   AsyncCounter(
-      AsyncDataTypes field, LongFunction<CompletableFuture<Long>> call, LongConsumer leaveOut) {
+      AsyncDataTypes field, LongFunction<CompletableFuture<Long>> call, LongConsumer undo) {
     this.field = field;
     this.call = call;
-    this.leaveOut = leaveOut;
+    this.undo = undo;
   }
 
   /**
@@ -50,13 +50,13 @@ public final class AsyncCounter {
     addition.endWith(Context.current());
     synchronized (waiting) {
       waiting.add(addition);
-      if (underWay) {
-        return addition.answer;
+      if (inFlight) {
+        return addition.result;
       }
-      underWay = true;
+      inFlight = true;
     }
     sendWaiting();
-    return addition.answer;
+    return addition.result;
   }
 
   /**
@@ -115,7 +115,7 @@ public final class AsyncCounter {
           sum = next;
         }
       }
-      underWay = !together.isEmpty();
+      inFlight = !together.isEmpty();
       return sum;
     }
   }
@@ -123,7 +123,7 @@ public final class AsyncCounter {
   /** One caller's pending addition. */
   private final class Addition {
     private final long amount;
-    private final CompletableFuture<Long> answer = new CompletableFuture<>();
+    private final CompletableFuture<Long> result = new CompletableFuture<>();
     private boolean sent;
     private boolean cancelled;
 
@@ -133,26 +133,27 @@ public final class AsyncCounter {
 
     /** Marks the addition as sent and returns true, unless it was canceled. */
     synchronized boolean begin() {
-      sent = !cancelled && !answer.isDone();
+      sent = !cancelled && !result.isDone();
       return sent;
     }
 
     void end(Long value, Throwable error) {
       Throwable cause = RunningTotals.cause(error);
-      boolean heard = cause == null ? answer.complete(value) : answer.completeExceptionally(cause);
+      boolean delivered =
+          cause == null ? result.complete(value) : result.completeExceptionally(cause);
       boolean counted =
           cause == null
               || cause instanceof KindredException failure
                   && failure.outcome() == WriteOutcome.NONE;
-      if (counted && !heard) {
-        leaveOut.accept(amount);
+      if (counted && !delivered) {
+        undo.accept(amount);
       }
     }
 
     void endWith(Context context) {
       Context.CancellationListener listener = this::cancelled;
       context.addListener(listener, field.engine()::execute);
-      answer.whenComplete((value, error) -> context.removeListener(listener));
+      result.whenComplete((value, error) -> context.removeListener(listener));
     }
 
     private void cancelled(Context context) {
@@ -161,7 +162,7 @@ public final class AsyncCounter {
         cancelled = true;
         maybeApplied = sent;
       }
-      answer.completeExceptionally(
+      result.completeExceptionally(
           new KindredException(
               "canceled by the caller",
               Contexts.statusFromCancelled(context).getCode(),

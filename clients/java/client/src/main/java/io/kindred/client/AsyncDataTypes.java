@@ -56,7 +56,7 @@ public final class AsyncDataTypes {
    */
   public AsyncCounter exactCounter() {
     RunningTotals totals = new RunningTotals(this);
-    return new AsyncCounter(this, totals::add, totals::leaveOut);
+    return new AsyncCounter(this, totals::add, totals::undo);
   }
 
   /**
@@ -109,7 +109,7 @@ public final class AsyncDataTypes {
   }
 
   /** Applies a change and returns the field's new value. */
-  <T> CompletableFuture<T> change(Change.Builder change, Function<MergedValue, T> answer) {
+  <T> CompletableFuture<T> change(Change.Builder change, Function<MergedValue, T> extract) {
     CompletableFuture<UpdateResponse> updated = update(change);
     CompletableFuture<T> result = new CompletableFuture<>();
     updated.whenComplete(
@@ -117,7 +117,7 @@ public final class AsyncDataTypes {
           if (error != null) {
             result.completeExceptionally(error);
           } else {
-            pass(shown(response, answer), result);
+            pass(valueAfter(response, extract), result);
           }
         });
     cancelWith(result, updated);
@@ -131,7 +131,7 @@ public final class AsyncDataTypes {
     return engine.write(
         KeyValueServiceGrpc.getUpdateMethod(),
         request,
-        Requests::repeated,
+        Requests::asRetry,
         key,
         engine.newWrite(identified.requestId().orElseThrow()),
         response -> {
@@ -141,27 +141,27 @@ public final class AsyncDataTypes {
   }
 
   /** Returns the field's value after a change. */
-  <T> CompletableFuture<T> shown(UpdateResponse response, Function<MergedValue, T> answer) {
+  <T> CompletableFuture<T> valueAfter(UpdateResponse response, Function<MergedValue, T> extract) {
     if (response.hasValue()) {
-      return CompletableFuture.completedFuture(answer.apply(field(response.getValue())));
+      return CompletableFuture.completedFuture(extract.apply(field(response.getValue())));
     }
     // The value is too large for the update response, so read it separately.
     CausalContext context = CausalContext.of(response.getContext());
-    return read(read.toBuilder().minContext(context).build(), answer);
+    return read(read.toBuilder().minContext(context).build(), extract);
   }
 
-  <T> CompletableFuture<T> read(Function<MergedValue, T> answer) {
-    return read(read, answer);
+  <T> CompletableFuture<T> read(Function<MergedValue, T> extract) {
+    return read(read, extract);
   }
 
-  private <T> CompletableFuture<T> read(ReadOptions how, Function<MergedValue, T> answer) {
+  private <T> CompletableFuture<T> read(ReadOptions how, Function<MergedValue, T> extract) {
     return engine.read(
         KeyValueServiceGrpc.getGetMethod(),
         Requests.get(key, how),
         Optional.of(key),
         response -> {
           engine.observe(key, response.getReport().getTopologyEpoch());
-          return answer.apply(field(Answers.merged(response)));
+          return extract.apply(field(Responses.merged(response)));
         });
   }
 
@@ -175,9 +175,9 @@ public final class AsyncDataTypes {
 
   private static <T> void pass(CompletableFuture<T> from, CompletableFuture<T> to) {
     from.whenComplete(
-        (answer, error) -> {
+        (value, error) -> {
           if (error == null) {
-            to.complete(answer);
+            to.complete(value);
           } else {
             to.completeExceptionally(error);
           }
@@ -187,7 +187,7 @@ public final class AsyncDataTypes {
 
   private static void cancelWith(CompletableFuture<?> result, CompletableFuture<?> call) {
     result.whenComplete(
-        (answer, error) -> {
+        (value, error) -> {
           if (result.isCancelled()) {
             call.cancel(true);
           }

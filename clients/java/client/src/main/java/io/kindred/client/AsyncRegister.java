@@ -35,6 +35,6 @@ public final class AsyncRegister {
   }
 
   private static Optional<Value> assigned(MergedValue value) {
-    return value.hasAssign() ? Optional.of(Answers.value(value.getAssign())) : Optional.empty();
+    return value.hasAssign() ? Optional.of(Responses.value(value.getAssign())) : Optional.empty();
   }
 }

@@ -44,9 +44,9 @@ record AttemptFailure(
   }
 
   /** Creates the failure for a response that could not be decoded. */
-  static AttemptFailure ofAnswer(RuntimeException thrown, String endpoint) {
-    return thrown instanceof StatusRuntimeException refused
-        ? ofCall(refused.getStatus(), refused.getTrailers(), true, endpoint)
+  static AttemptFailure ofDecodeError(RuntimeException thrown, String endpoint) {
+    return thrown instanceof StatusRuntimeException statusError
+        ? ofCall(statusError.getStatus(), statusError.getTrailers(), true, endpoint)
         : ofCall(
             Status.INTERNAL.withDescription(thrown.getMessage()).withCause(thrown),
             new Metadata(),
@@ -58,7 +58,7 @@ record AttemptFailure(
     return new AttemptFailure(
         Status.fromCodeValue(status.getCode()).getCode(),
         status.getMessage(),
-        status.hasDetail() ? Optional.of(Answers.detail(status.getDetail())) : Optional.empty(),
+        status.hasDetail() ? Optional.of(Responses.detail(status.getDetail())) : Optional.empty(),
         true,
         false,
         endpoint,
@@ -136,8 +136,8 @@ record AttemptFailure(
     for (Any any : packed.getDetailsList()) {
       if (any.is(io.kindred.v1.ErrorDetail.class)) {
         try {
-          return Optional.of(Answers.detail(any.unpack(io.kindred.v1.ErrorDetail.class)));
-        } catch (InvalidProtocolBufferException damaged) {
+          return Optional.of(Responses.detail(any.unpack(io.kindred.v1.ErrorDetail.class)));
+        } catch (InvalidProtocolBufferException malformed) {
           // Treat a malformed detail as missing. The outcome is unknown either way.
           return Optional.empty();
         }
@@ -148,11 +148,11 @@ record AttemptFailure(
 
   /** Checks the description, because gRPC has no status code for a broken connection. */
   private static boolean isConnectionBroken(Status status) {
-    String words = Optional.ofNullable(status.getDescription()).orElse("");
+    String description = Optional.ofNullable(status.getDescription()).orElse("");
     return status.getCause() instanceof IOException
-        || words.contains("RST_STREAM")
-        || words.contains("GOAWAY")
-        || words.contains("Connection")
-        || words.contains("EOS");
+        || description.contains("RST_STREAM")
+        || description.contains("GOAWAY")
+        || description.contains("Connection")
+        || description.contains("EOS");
   }
 }

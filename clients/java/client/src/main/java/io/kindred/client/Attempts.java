@@ -14,24 +14,24 @@ final class Attempts {
 
   private final RetryPolicy policy;
   private final boolean write;
-  private final boolean repeatable;
+  private final boolean retryable;
   private final Optional<RequestId> requestId;
   private final long deadlineNanos;
   private int made;
   private boolean maybeApplied;
 
   /** A configuration error, which is more useful to report than other endpoints being down. */
-  private Optional<String> mistake = Optional.empty();
+  private Optional<String> misconfiguration = Optional.empty();
 
   private Attempts(
       RetryPolicy policy,
       boolean write,
-      boolean repeatable,
+      boolean retryable,
       Optional<RequestId> requestId,
       long deadlineNanos) {
     this.policy = policy;
     this.write = write;
-    this.repeatable = repeatable;
+    this.retryable = retryable;
     this.requestId = requestId;
     this.deadlineNanos = deadlineNanos;
   }
@@ -72,7 +72,7 @@ final class Attempts {
   /** Records a failed attempt and returns the delay before the retry, or empty to give up. */
   Optional<Duration> failed(AttemptFailure failure) {
     note(failure);
-    return policy.nextAttempt(failure, repeatable, made, remaining());
+    return policy.nextAttempt(failure, retryable, made, remaining());
   }
 
   /** Records the failure of the final attempt. */
@@ -86,8 +86,8 @@ final class Attempts {
     maybeApplied |= write && failure.writeOutcome() == WriteOutcome.UNKNOWN;
     failure
         .noConnection()
-        .filter(NoConnection::mistake)
-        .ifPresent(why -> mistake = Optional.of(why.message(failure.endpoint())));
+        .filter(NoConnection::misconfiguration)
+        .ifPresent(why -> misconfiguration = Optional.of(why.message(failure.endpoint())));
   }
 
   KindredException exception(AttemptFailure failure) {
@@ -127,7 +127,7 @@ final class Attempts {
     String message =
         failure
             .noConnection()
-            .map(why -> mistake.orElseGet(() -> why.message(failure.endpoint())))
+            .map(why -> misconfiguration.orElseGet(() -> why.message(failure.endpoint())))
             .orElse(failure.message());
     StringBuilder text = new StringBuilder(message).append(" [").append(failure.code());
     failure.detail().ifPresent(detail -> text.append(", ").append(detail.reason()));

@@ -60,7 +60,7 @@ final class BatchOperation<Q, R, T> {
   private final AttemptFailure[] failures;
 
   private boolean anyDone;
-  private List<Integer> asked = List.of();
+  private List<Integer> requested = List.of();
   private Endpoint endpoint;
   private volatile ClientCall<Q, R> call;
 
@@ -113,7 +113,7 @@ final class BatchOperation<Q, R, T> {
 
   private void send(SentTracer tracer) {
     endpoint = engine.choose(Optional.empty(), endpoint);
-    asked = open();
+    requested = open();
     whole.begin();
     open().forEach(i -> items.get(i).begin());
     CallOptions options =
@@ -121,23 +121,23 @@ final class BatchOperation<Q, R, T> {
             .withDeadlineAfter(whole.remaining().toNanos(), TimeUnit.NANOSECONDS)
             .withStreamTracerFactory(tracer.factory());
     ClientCall<Q, R> next = endpoint.channel().newCall(kind.method(), options);
-    next.start(new Answers(next, tracer), new Metadata());
+    next.start(new ResponseListener(next, tracer), new Metadata());
     call = next;
     if (result.isDone()) {
       cancelCall();
       return;
     }
     next.request(64);
-    next.sendMessage(kind.request().apply(asked));
+    next.sendMessage(kind.request().apply(requested));
     next.halfClose();
   }
 
   private void received(R response) {
     int position = kind.index().apply(response);
-    if (position < 0 || position >= asked.size()) {
+    if (position < 0 || position >= requested.size()) {
       return;
     }
-    int index = asked.get(position);
+    int index = requested.get(position);
     if (done[index]) {
       return;
     }
@@ -168,7 +168,7 @@ final class BatchOperation<Q, R, T> {
         status.isOk() ? Status.INTERNAL.withDescription("the server omitted a batch item") : status;
     AttemptFailure failure = AttemptFailure.ofCall(end, trailers, sent, endpoint.address());
     Optional<Duration> wait =
-        status.isOk() || isAnythingAnswered() ? failItems(failure) : failAll(failure);
+        status.isOk() || hasAnyResponse() ? failItems(failure) : failAll(failure);
     if (result.isDone()) {
       return;
     }
@@ -191,7 +191,7 @@ final class BatchOperation<Q, R, T> {
     result.complete(null);
   }
 
-  private boolean isAnythingAnswered() {
+  private boolean hasAnyResponse() {
     return anyDone || Arrays.stream(failures).anyMatch(Objects::nonNull);
   }
 
@@ -206,10 +206,10 @@ final class BatchOperation<Q, R, T> {
   }
 
   /** Fails the items that can't be retried and returns the delay before retrying the rest. */
-  private Optional<Duration> failItems(AttemptFailure unanswered) {
+  private Optional<Duration> failItems(AttemptFailure callFailure) {
     Duration longest = null;
     for (int i : open()) {
-      AttemptFailure failure = failures[i] == null ? unanswered : failures[i];
+      AttemptFailure failure = failures[i] == null ? callFailure : failures[i];
       failures[i] = null;
       whole.note(failure);
       Optional<Duration> wait = items.get(i).failed(failure);
@@ -238,11 +238,11 @@ final class BatchOperation<Q, R, T> {
   }
 
   /** Listens to the response stream of one attempt. */
-  private final class Answers extends ClientCall.Listener<R> {
+  private final class ResponseListener extends ClientCall.Listener<R> {
     private final ClientCall<Q, R> stream;
     private final SentTracer tracer;
 
-    Answers(ClientCall<Q, R> stream, SentTracer tracer) {
+    ResponseListener(ClientCall<Q, R> stream, SentTracer tracer) {
       this.stream = stream;
       this.tracer = tracer;
     }

@@ -28,14 +28,14 @@ final class DirectRouting {
   }
 
   /** Returns the first replica that is connected or has just started connecting. */
-  Optional<Endpoint> home(Key key) {
+  Optional<Endpoint> replica(Key key) {
     Placement placement = table(key.place().bucket()).placement;
     if (placement == null) {
       return Optional.empty();
     }
-    return placement.homeAddresses(key).stream()
+    return placement.replicaAddresses(key).stream()
         .map(address -> engine.pool().at(address))
-        .filter(endpoint -> endpoint.isNear(System.nanoTime()))
+        .filter(endpoint -> endpoint.isUsable(System.nanoTime()))
         .findFirst();
   }
 
@@ -44,7 +44,7 @@ final class DirectRouting {
     Table table = table(bucket);
     Placement placement = table.placement;
     boolean differs = placement == null || placement.topologyEpoch() != topologyEpoch;
-    if (topologyEpoch != 0 && differs && table.mayAsk()) {
+    if (topologyEpoch != 0 && differs && table.mayRefresh()) {
       table.fetch();
     }
   }
@@ -86,26 +86,26 @@ final class DirectRouting {
     private final String bucket;
     private volatile Placement placement;
     private CompletableFuture<Placement> fetching = new CompletableFuture<>();
-    private boolean asked;
-    private long askedNanos;
+    private boolean started;
+    private long fetchedNanos;
 
     Table(String bucket) {
       this.bucket = bucket;
     }
 
-    synchronized boolean mayAsk() {
-      return System.nanoTime() - askedNanos >= REFRESH_NANOS;
+    synchronized boolean mayRefresh() {
+      return System.nanoTime() - fetchedNanos >= REFRESH_NANOS;
     }
 
     /**
      * Fetches the table unless a fetch is in flight. A failure keeps the previous table, if any.
      */
     synchronized CompletableFuture<Placement> fetch() {
-      if (!asked || fetching.isDone()) {
-        asked = true;
-        askedNanos = System.nanoTime();
+      if (!started || fetching.isDone()) {
+        started = true;
+        fetchedNanos = System.nanoTime();
         fetching = new CompletableFuture<>();
-        CompletableFuture<Placement> answer = fetching;
+        CompletableFuture<Placement> future = fetching;
         // Use the root context, because the caller's may end before the response arrives.
         Context.ROOT.run(
             () ->
@@ -115,19 +115,19 @@ final class DirectRouting {
                         GetPlacementRequest.newBuilder().setBucket(bucket).build(),
                         Optional.empty(),
                         Placement::of)
-                    .whenComplete((table, error) -> fetched(answer, table, error)));
+                    .whenComplete((table, error) -> fetched(future, table, error)));
       }
       // Return a copy so that one caller can't cancel the fetch for the others.
       return fetching.copy();
     }
 
-    private void fetched(CompletableFuture<Placement> answer, Placement table, Throwable error) {
+    private void fetched(CompletableFuture<Placement> future, Placement table, Throwable error) {
       if (error == null) {
         placement = table;
         forgetNodesThatLeft();
-        answer.complete(table);
+        future.complete(table);
       } else {
-        answer.completeExceptionally(error);
+        future.completeExceptionally(error);
       }
     }
   }

@@ -54,7 +54,7 @@ final class Endpoint {
    * Returns true if the channel is connected or has just started connecting. A dead host never
    * responds, so each attempt to connect to it times out slowly and then starts over.
    */
-  boolean isNear(long nowNanos) {
+  boolean isUsable(long nowNanos) {
     return switch (connect()) {
       case READY -> true;
       case IDLE, CONNECTING -> nowNanos - connectingNanos < CONNECT_NANOS;

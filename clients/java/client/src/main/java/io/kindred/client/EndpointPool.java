@@ -25,7 +25,7 @@ final class EndpointPool {
 
   private final Function<String, ManagedChannel> connect;
   private final ScheduledExecutorService timer;
-  private final AtomicInteger turn = new AtomicInteger();
+  private final AtomicInteger cursor = new AtomicInteger();
   private volatile boolean closed;
 
   EndpointPool(
@@ -65,7 +65,7 @@ final class EndpointPool {
     if (closed) {
       throw Status.UNAVAILABLE.withDescription("the client is closed").asRuntimeException();
     }
-    int start = turn.getAndIncrement();
+    int start = cursor.getAndIncrement();
     Endpoint connecting = null;
     Endpoint any = null;
     for (int i = 0; i < seeds.size(); i++) {

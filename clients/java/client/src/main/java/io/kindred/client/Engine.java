@@ -86,8 +86,8 @@ final class Engine {
   }
 
   /** Returns an update's backoff, given its lost races and the duration of the last one. */
-  Duration raceBackoff(int races, Duration round) {
-    return policy.raceBackoff(races, round);
+  Duration raceBackoff(int races, Duration cycle) {
+    return policy.raceBackoff(races, cycle);
   }
 
   <Q, R, T> CompletableFuture<T> read(
@@ -100,16 +100,16 @@ final class Engine {
   /**
    * Executes a write.
    *
-   * @param repeated builds the request for a retry after an attempt that may have been applied
+   * @param asRetry builds the request for a retry after an attempt that may have been applied
    */
   <Q, R, T> CompletableFuture<T> write(
       MethodDescriptor<Q, R> method,
       Q request,
-      UnaryOperator<Q> repeated,
+      UnaryOperator<Q> asRetry,
       Key key,
       Attempts attempts,
       Function<R, T> decode) {
-    return new UnaryOperation<>(this, method, request, repeated, Optional.of(key), attempts, decode)
+    return new UnaryOperation<>(this, method, request, asRetry, Optional.of(key), attempts, decode)
         .start();
   }
 
@@ -124,7 +124,7 @@ final class Engine {
     }
     Context previous = limited.attach();
     try {
-      return operation.get().whenComplete((answer, error) -> limited.cancel(null));
+      return operation.get().whenComplete((result, error) -> limited.cancel(null));
     } finally {
       limited.detach(previous);
     }
@@ -138,9 +138,9 @@ final class Engine {
    */
   Endpoint choose(Optional<Key> key, Endpoint last) {
     if (routesDirectly && key.isPresent() && last == null) {
-      Optional<Endpoint> home = routing.home(key.get());
-      if (home.isPresent()) {
-        return home.get();
+      Optional<Endpoint> replica = routing.replica(key.get());
+      if (replica.isPresent()) {
+        return replica.get();
       }
     }
     return pool.next(last);

@@ -20,7 +20,7 @@ public record KeyState(Key key, Optional<GetResult> result, Optional<MergedValue
             .map(io.kindred.v1.Version::getMerged)
             .findFirst();
     Optional<GetResult> result =
-        merged.isPresent() ? Optional.empty() : Optional.of(Answers.get(state));
-    return new KeyState(Answers.key(key), result, merged);
+        merged.isPresent() ? Optional.empty() : Optional.of(Responses.get(state));
+    return new KeyState(Responses.key(key), result, merged);
   }
 }

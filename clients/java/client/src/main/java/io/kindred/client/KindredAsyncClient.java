@@ -80,9 +80,9 @@ public final class KindredAsyncClient implements AutoCloseable {
         KeyValueServiceGrpc.getGetMethod(),
         Requests.get(key, options),
         Optional.of(key),
-        answer -> {
-          engine.observe(key, answer.getReport().getTopologyEpoch());
-          return Answers.get(answer);
+        response -> {
+          engine.observe(key, response.getReport().getTopologyEpoch());
+          return Responses.get(response);
         });
   }
 
@@ -123,12 +123,12 @@ public final class KindredAsyncClient implements AutoCloseable {
     return engine.write(
         KeyValueServiceGrpc.getPutMethod(),
         Requests.put(key, value, options, write),
-        Requests::repeated,
+        Requests::asRetry,
         key,
         engine.newWrite(write.requestId().orElseThrow()),
-        answer -> {
-          engine.observe(key, answer.getReport().getTopologyEpoch());
-          return Answers.put(answer);
+        response -> {
+          engine.observe(key, response.getReport().getTopologyEpoch());
+          return Responses.put(response);
         });
   }
 
@@ -166,12 +166,12 @@ public final class KindredAsyncClient implements AutoCloseable {
     return engine.write(
         KeyValueServiceGrpc.getDeleteMethod(),
         Requests.delete(key, options, write),
-        Requests::repeated,
+        Requests::asRetry,
         key,
         engine.newWrite(write.requestId().orElseThrow()),
-        answer -> {
-          engine.observe(key, answer.getReport().getTopologyEpoch());
-          return Answers.delete(answer);
+        response -> {
+          engine.observe(key, response.getReport().getTopologyEpoch());
+          return Responses.delete(response);
         });
   }
 
@@ -199,10 +199,10 @@ public final class KindredAsyncClient implements AutoCloseable {
     return engine.write(
         KeyValueServiceGrpc.getTouchMethod(),
         Requests.touch(key, expiry, options, write),
-        Requests::repeated,
+        Requests::asRetry,
         key,
         engine.newWrite(write.requestId().orElseThrow()),
-        Answers::touch);
+        Responses::touch);
   }
 
   /**
@@ -234,7 +234,7 @@ public final class KindredAsyncClient implements AutoCloseable {
             .setOptions(Requests.read(options))
             .build(),
         Optional.of(key),
-        Answers::writeState);
+        Responses::writeState);
   }
 
   /**
@@ -284,8 +284,8 @@ public final class KindredAsyncClient implements AutoCloseable {
             item ->
                 item.hasStatus()
                     ? Optional.of(item.getStatus())
-                    : Answers.typeMismatch(item.getResult()),
-            item -> Answers.get(item.getResult()));
+                    : Responses.typeMismatch(item.getResult()),
+            item -> Responses.get(item.getResult()));
     List<Attempts> items = keys.stream().map(key -> engine.newRead()).toList();
     return new BatchOperation<>(engine, kind, engine.newRead(), items, onItem).start();
   }
@@ -340,9 +340,10 @@ public final class KindredAsyncClient implements AutoCloseable {
     for (Mutation mutation : mutations) {
       WriteOptions write = mutation.write().orElse(batch.anonymous());
       RequestId id = write.requestId().orElse(batchId.ofItem(items.size()));
-      boolean drawn = write.requestId().isEmpty() && batch.isDrawn();
+      boolean generated = write.requestId().isEmpty() && batch.isGenerated();
       WriteOptions.Builder named = write.toBuilder();
-      messages.add(message(mutation, (drawn ? named.drawn(id) : named.requestId(id)).build()));
+      messages.add(
+          message(mutation, (generated ? named.generated(id) : named.requestId(id)).build()));
       items.add(engine.newWrite(id));
     }
     BatchOperation.Kind<BatchWriteRequest, BatchWriteResponse, WriteResult> kind =
@@ -355,13 +356,14 @@ public final class KindredAsyncClient implements AutoCloseable {
                             .map(
                                 i ->
                                     items.get(i).maybeApplied()
-                                        ? Requests.repeated(messages.get(i))
+                                        ? Requests.asRetry(messages.get(i))
                                         : messages.get(i))
                             .toList())
                     .build(),
             BatchWriteResponse::getIndex,
             item -> item.hasStatus() ? Optional.of(item.getStatus()) : Optional.empty(),
-            item -> item.hasPut() ? Answers.put(item.getPut()) : Answers.delete(item.getDelete()));
+            item ->
+                item.hasPut() ? Responses.put(item.getPut()) : Responses.delete(item.getDelete()));
     return new BatchOperation<>(engine, kind, engine.newWrite(batchId), items, onItem).start();
   }
 

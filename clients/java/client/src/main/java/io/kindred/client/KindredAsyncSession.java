@@ -96,7 +96,7 @@ public final class KindredAsyncSession {
    * @return the result of the write
    */
   public CompletableFuture<WriteResult> put(Key key, Value value, PutOptions options) {
-    refuse(options.causality());
+    rejectCausality(options.causality());
     return inOrder(
         key,
         seen -> client.put(key, value, seen.map(options::withCausality).orElse(options)),
@@ -123,7 +123,7 @@ public final class KindredAsyncSession {
    * @return the result of the delete
    */
   public CompletableFuture<WriteResult> delete(Key key, DeleteOptions options) {
-    refuse(options.causality());
+    rejectCausality(options.causality());
     return inOrder(
         key,
         seen -> client.delete(key, seen.map(options::withCausality).orElse(options)),
@@ -153,7 +153,7 @@ public final class KindredAsyncSession {
     return inOrder(key, seen -> client.update(key, step, options, seen), UpdateResult::context);
   }
 
-  private static void refuse(Optional<Causality> causality) {
+  private static void rejectCausality(Optional<Causality> causality) {
     if (causality.isPresent()) {
       throw new IllegalArgumentException("a session write must not set a causality");
     }
@@ -164,21 +164,21 @@ public final class KindredAsyncSession {
       Key key,
       Function<Optional<CausalContext>, CompletableFuture<T>> operation,
       Function<T, CausalContext> context) {
-    Turn<T> turn = new Turn<>(key, operation, context);
+    QueuedOperation<T> queued = new QueuedOperation<>(key, operation, context);
     CompletableFuture<?> before;
     synchronized (tails) {
-      before = tails.put(key, turn.done);
+      before = tails.put(key, queued.done);
     }
     if (before == null) {
-      turn.run();
+      queued.run();
     } else {
-      turn.runAfter(before);
+      queued.runAfter(before);
     }
-    return turn.result;
+    return queued.result;
   }
 
   /** One queued operation of the session. */
-  private final class Turn<T> {
+  private final class QueuedOperation<T> {
     private final Key key;
     private final Function<Optional<CausalContext>, CompletableFuture<T>> operation;
     private final Function<T, CausalContext> context;
@@ -192,7 +192,7 @@ public final class KindredAsyncSession {
     /** Unblocks the next operation on the key, which must also wait for a canceled operation. */
     private final CompletableFuture<Void> done = new CompletableFuture<>();
 
-    Turn(
+    QueuedOperation(
         Key key,
         Function<Optional<CausalContext>, CompletableFuture<T>> operation,
         Function<T, CausalContext> context) {
@@ -206,7 +206,7 @@ public final class KindredAsyncSession {
       Context.CancellationListener ended = context -> context.run(this::giveUp);
       caller.addListener(ended, client.engine().executor());
       before.whenComplete(
-          (answer, error) -> {
+          (value, error) -> {
             caller.removeListener(ended);
             caller.run(this::run);
           });
@@ -215,7 +215,7 @@ public final class KindredAsyncSession {
     /** Starts the operation out of order. Its context has ended, so it fails without sending. */
     private void giveUp() {
       if (begun.compareAndSet(false, true)) {
-        begin().whenComplete((answer, error) -> result.completeExceptionally(error));
+        begin().whenComplete((value, error) -> result.completeExceptionally(error));
       }
     }
 
@@ -234,22 +234,22 @@ public final class KindredAsyncSession {
       }
       CompletableFuture<T> running = begin();
       result.whenComplete(
-          (answer, error) -> {
+          (value, error) -> {
             if (result.isCancelled()) {
               running.cancel(true);
             }
           });
       running.whenComplete(
-          (answer, error) -> {
+          (value, error) -> {
             if (error == null) {
-              remember(context.apply(answer));
+              remember(context.apply(value));
             } else if (error instanceof ConflictException conflict && conflict.applied()) {
               // The write was applied despite the conflict, so later reads must see it.
               remember(conflict.context());
             }
             end();
             if (error == null) {
-              result.complete(answer);
+              result.complete(value);
             } else {
               result.completeExceptionally(error);
             }

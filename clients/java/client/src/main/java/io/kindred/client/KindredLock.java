@@ -29,7 +29,7 @@ public final class KindredLock {
   private final Engine engine;
   private final Key key;
   private final Duration ttl;
-  private final Optional<Duration> patience;
+  private final Optional<Duration> maxWait;
   private final Optional<String> holder;
 
   KindredLock(KindredAsyncClient client, Engine engine, Key key) {
@@ -41,13 +41,13 @@ public final class KindredLock {
       Engine engine,
       Key key,
       Duration ttl,
-      Optional<Duration> patience,
+      Optional<Duration> maxWait,
       Optional<String> holder) {
     this.client = client;
     this.engine = engine;
     this.key = key;
     this.ttl = ttl;
-    this.patience = patience;
+    this.maxWait = maxWait;
     this.holder = holder;
   }
 
@@ -58,7 +58,7 @@ public final class KindredLock {
    * @return a copy of this lock with the new setting
    */
   public KindredLock withTtl(Duration span) {
-    return new KindredLock(client, engine, key, span, patience, holder);
+    return new KindredLock(client, engine, key, span, maxWait, holder);
   }
 
   /**
@@ -78,7 +78,7 @@ public final class KindredLock {
    * @return a copy of this lock with the new setting
    */
   public KindredLock withHolder(String name) {
-    return new KindredLock(client, engine, key, ttl, patience, Optional.of(name));
+    return new KindredLock(client, engine, key, ttl, maxWait, Optional.of(name));
   }
 
   /**
@@ -231,8 +231,8 @@ public final class KindredLock {
     /** Schedules the next attempt, or fails if the wait is over. */
     private void retryOrFail(KindredException failure) {
       Duration wait = engine.raceBackoff(tries, BACKOFF_FIRST);
-      if (patience.isPresent()) {
-        Duration left = patience.get().minusNanos(System.nanoTime() - beganNanos);
+      if (maxWait.isPresent()) {
+        Duration left = maxWait.get().minusNanos(System.nanoTime() - beganNanos);
         if (left.isNegative() || left.isZero()) {
           result.completeExceptionally(failure);
           return;

@@ -93,7 +93,7 @@ public final class KindredPipeline implements AutoCloseable {
         Optional.empty(),
         result -> {
           engine.observe(key, result.getGet().getReport().getTopologyEpoch());
-          return Answers.get(result.getGet());
+          return Responses.get(result.getGet());
         });
   }
 
@@ -124,7 +124,7 @@ public final class KindredPipeline implements AutoCloseable {
         write.requestId(),
         result -> {
           engine.observe(key, result.getPut().getReport().getTopologyEpoch());
-          return Answers.put(result.getPut());
+          return Responses.put(result.getPut());
         });
   }
 
@@ -153,7 +153,7 @@ public final class KindredPipeline implements AutoCloseable {
         write.requestId(),
         result -> {
           engine.observe(key, result.getDelete().getReport().getTopologyEpoch());
-          return Answers.delete(result.getDelete());
+          return Responses.delete(result.getDelete());
         });
   }
 
@@ -182,7 +182,7 @@ public final class KindredPipeline implements AutoCloseable {
         key,
         Operation.newBuilder().setTouch(Requests.touch(key, expiry, options, write)),
         write.requestId(),
-        result -> Answers.touch(result.getTouch()));
+        result -> Responses.touch(result.getTouch()));
   }
 
   /**
@@ -293,7 +293,7 @@ public final class KindredPipeline implements AutoCloseable {
     }
 
     @Override
-    public void leftBehind(PipelinedOperation<?> operation, AttemptFailure end) {
+    public void interrupted(PipelinedOperation<?> operation, AttemptFailure end) {
       sendAgain(operation, operation.streamEnded(end), end.ofStream());
     }
 

@@ -13,10 +13,10 @@ import java.util.Optional;
  * failures in the same words.
  *
  * @param text the problem and how to fix it
- * @param mistake true if the failure persists until a certificate, a clock or the client's
+ * @param misconfiguration true if the failure persists until a certificate, a clock or the client's
  *     configuration is fixed
  */
-record NoConnection(String text, boolean mistake) {
+record NoConnection(String text, boolean misconfiguration) {
 
   private static final String CERTIFICATE = "the certificate of the node ";
 
@@ -44,47 +44,49 @@ record NoConnection(String text, boolean mistake) {
   }
 
   private static Optional<NoConnection> known(Throwable cause) {
-    String words = Optional.ofNullable(cause.getMessage()).orElse("");
+    String description = Optional.ofNullable(cause.getMessage()).orElse("");
     if (cause instanceof CertificateExpiredException) {
-      return mistake(CERTIFICATE + "has expired, or its authority has (" + words + ")");
+      return misconfiguration(
+          CERTIFICATE + "has expired, or its authority has (" + description + ")");
     }
     if (cause instanceof CertificateNotYetValidException) {
-      return mistake(
+      return misconfiguration(
           CERTIFICATE
               + "is not valid yet, or its authority is not: compare the clocks ("
-              + words
+              + description
               + ")");
     }
-    if (words.startsWith("not an SSL/TLS record")) {
-      return mistake(
+    if (description.startsWith("not an SSL/TLS record")) {
+      return misconfiguration(
           "the port speaks plain text, and not TLS: remove the tls option, or enable TLS on the node");
     }
-    if (words.startsWith("unable to find valid certification path")) {
-      return mistake(
+    if (description.startsWith("unable to find valid certification path")) {
+      return misconfiguration(
           CERTIFICATE
               + "is signed by an authority that is not trusted here: pass the cluster's CA"
               + " certificate to tls");
     }
-    if (words.startsWith("No subject alternative") || words.startsWith("No name matching")) {
+    if (description.startsWith("No subject alternative")
+        || description.startsWith("No name matching")) {
       // Netty appends every name from every certificate.
-      String problem = words.replaceFirst(" found for .*", "");
-      return mistake(
+      String problem = description.replaceFirst(" found for .*", "");
+      return misconfiguration(
           CERTIFICATE + "is for another host: use a hostname that it lists (" + problem + ")");
     }
-    if (words.startsWith("Extended key usage does not permit")) {
-      return mistake(CERTIFICATE + "was made for another use, such as that of a client");
+    if (description.startsWith("Extended key usage does not permit")) {
+      return misconfiguration(CERTIFICATE + "was made for another use, such as that of a client");
     }
     if (cause instanceof UnknownHostException) {
       return Optional.of(new NoConnection("the hostname cannot be resolved", false));
     }
     if (cause instanceof ConnectException) {
-      boolean refused = words.contains("Connection refused");
-      return Optional.of(new NoConnection(refused ? "connection refused" : words, false));
+      boolean refused = description.contains("Connection refused");
+      return Optional.of(new NoConnection(refused ? "connection refused" : description, false));
     }
     return Optional.empty();
   }
 
-  private static Optional<NoConnection> mistake(String text) {
+  private static Optional<NoConnection> misconfiguration(String text) {
     return Optional.of(new NoConnection(text, true));
   }
 }

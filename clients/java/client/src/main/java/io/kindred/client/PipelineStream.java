@@ -39,7 +39,7 @@ final class PipelineStream {
 
     void failed(PipelinedOperation<?> operation, AttemptFailure failure);
 
-    void leftBehind(PipelinedOperation<?> operation, AttemptFailure end);
+    void interrupted(PipelinedOperation<?> operation, AttemptFailure end);
   }
 
   private final Endpoint endpoint;
@@ -48,7 +48,7 @@ final class PipelineStream {
   private final SentTracer tracer = new SentTracer();
   private final ClientCall<PipelineRequest, PipelineResponse> call;
   private final Queue<PipelinedOperation<?>> queue = new ConcurrentLinkedQueue<>();
-  private final Map<Long, PipelinedOperation<?>> unanswered = new ConcurrentHashMap<>();
+  private final Map<Long, PipelinedOperation<?>> pending = new ConcurrentHashMap<>();
 
   /** The number of wakeups since the writer last checked the queue. */
   private final AtomicInteger wanted = new AtomicInteger();
@@ -130,7 +130,7 @@ final class PipelineStream {
         call.sendMessage(group());
       }
       if (end != null) {
-        leaveBehind(end);
+        failPending(end);
       }
       seen = wanted.addAndGet(-seen);
     } while (seen != 0);
@@ -154,22 +154,22 @@ final class PipelineStream {
         continue;
       }
       long id = nextId++;
-      unanswered.put(id, operation);
+      pending.put(id, operation);
       bytes += operation.bytes();
       group.addOperations(operation.message(id));
     }
     return group.build();
   }
 
-  private void answered(OperationResult result) {
-    PipelinedOperation<?> operation = unanswered.remove(result.getId());
+  private void onResult(OperationResult result) {
+    PipelinedOperation<?> operation = pending.remove(result.getId());
     if (operation == null) {
       return;
     }
     Optional<ItemStatus> status =
         result.hasStatus()
             ? Optional.of(result.getStatus())
-            : Answers.typeMismatch(result.getGet());
+            : Responses.typeMismatch(result.getGet());
     if (status.isPresent()
         && status.get().getCode() == Status.Code.UNAUTHENTICATED.value()
         && token.isRenewed()) {
@@ -179,9 +179,9 @@ final class PipelineStream {
     } else if (status.isPresent()) {
       owner.failed(operation, AttemptFailure.ofItem(status.get(), endpoint.address()));
     } else {
-      operation.answer(result);
+      operation.succeed(result);
     }
-    if (leaving && unanswered.isEmpty() && queue.isEmpty()) {
+    if (leaving && pending.isEmpty() && queue.isEmpty()) {
       call.cancel("the token was rotated", null);
     }
   }
@@ -191,19 +191,19 @@ final class PipelineStream {
         Status.UNAVAILABLE.withDescription(why), new Metadata(), false, endpoint.address());
   }
 
-  private void leaveBehind(AttemptFailure failure) {
-    List<PipelinedOperation<?>> sent = List.copyOf(unanswered.values());
-    unanswered.clear();
+  private void failPending(AttemptFailure failure) {
+    List<PipelinedOperation<?>> sent = List.copyOf(pending.values());
+    pending.clear();
     List<PipelinedOperation<?>> unsent = new ArrayList<>();
     for (PipelinedOperation<?> next = queue.poll(); next != null; next = queue.poll()) {
       unsent.add(next);
     }
     owner.ended(this);
-    sent.forEach(operation -> owner.leftBehind(operation, failure));
+    sent.forEach(operation -> owner.interrupted(operation, failure));
     // These operations were never sent, so they can't have caused the stream to end.
-    AttemptFailure notBegun =
+    AttemptFailure unsentFailure =
         notSent("the stream ended before the operation was sent: " + failure.message());
-    unsent.forEach(operation -> owner.failed(operation, notBegun));
+    unsent.forEach(operation -> owner.failed(operation, unsentFailure));
   }
 
   private final class Results extends ClientCall.Listener<PipelineResponse> {
@@ -215,7 +215,7 @@ final class PipelineStream {
     @Override
     public void onMessage(PipelineResponse response) {
       call.request(1);
-      response.getResultsList().forEach(PipelineStream.this::answered);
+      response.getResultsList().forEach(PipelineStream.this::onResult);
     }
 
     @Override

@@ -64,7 +64,7 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
   synchronized Operation message(long id) {
     Duration remaining = attempts.remaining();
     if (attempts.maybeApplied()) {
-      Requests.repeat(message);
+      Requests.markRetry(message);
     }
     return message
         .setId(id)
@@ -73,16 +73,16 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
         .build();
   }
 
-  void answer(OperationResult result) {
-    T answer;
+  void succeed(OperationResult result) {
+    T value;
     try {
-      answer = decode.apply(result);
+      value = decode.apply(result);
     } catch (RuntimeException e) {
       fail(e);
       return;
     }
     leave();
-    complete(answer);
+    complete(value);
   }
 
   /** Records a failed attempt and returns the retry delay, or fails the operation. */

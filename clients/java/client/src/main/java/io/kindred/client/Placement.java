@@ -23,14 +23,14 @@ final class Placement {
   private final int partitionBits;
   private final int replication;
   private final List<PlacementNode> nodes;
-  private final int[] homes;
+  private final int[] replicas;
 
   private Placement(GetPlacementResponse table) {
     topologyEpoch = table.getTopologyEpoch();
     partitionBits = table.getPartitionBits();
     replication = table.getReplication();
     nodes = table.getNodesList();
-    homes = table.getHomesList().stream().mapToInt(Integer::intValue).toArray();
+    replicas = table.getHomesList().stream().mapToInt(Integer::intValue).toArray();
   }
 
   /**
@@ -92,8 +92,8 @@ final class Placement {
   }
 
   /** Returns the addresses of a key's replicas, in preference order. */
-  List<String> homeAddresses(Key key) {
-    return homes(key).map(node -> nodes.get(node).getAddress()).toList();
+  List<String> replicaAddresses(Key key) {
+    return replicas(key).map(node -> nodes.get(node).getAddress()).toList();
   }
 
   KeyLocation locate(Key key) {
@@ -101,11 +101,11 @@ final class Placement {
     return new KeyLocation(
         token,
         partition(token, partitionBits),
-        homes(key).map(node -> nodes.get(node).getId()).toList());
+        replicas(key).map(node -> nodes.get(node).getId()).toList());
   }
 
-  private Stream<Integer> homes(Key key) {
+  private Stream<Integer> replicas(Key key) {
     int first = partition(token(key), partitionBits) * replication;
-    return IntStream.range(first, first + replication).map(i -> homes[i]).boxed();
+    return IntStream.range(first, first + replication).map(i -> replicas[i]).boxed();
   }
 }

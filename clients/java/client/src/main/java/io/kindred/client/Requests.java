@@ -83,38 +83,38 @@ final class Requests {
    * Marks a put as the retry of an attempt that may have been applied, so that a node that has
    * forgotten the attempt doesn't treat it as a new write.
    */
-  static PutRequest repeated(PutRequest request) {
-    PutRequest.Builder repeated = request.toBuilder();
-    repeated.getOptionsBuilder().setRetry(true);
-    return repeated.build();
+  static PutRequest asRetry(PutRequest request) {
+    PutRequest.Builder asRetry = request.toBuilder();
+    asRetry.getOptionsBuilder().setRetry(true);
+    return asRetry.build();
   }
 
-  static DeleteRequest repeated(DeleteRequest request) {
-    DeleteRequest.Builder repeated = request.toBuilder();
-    repeated.getOptionsBuilder().setRetry(true);
-    return repeated.build();
+  static DeleteRequest asRetry(DeleteRequest request) {
+    DeleteRequest.Builder asRetry = request.toBuilder();
+    asRetry.getOptionsBuilder().setRetry(true);
+    return asRetry.build();
   }
 
-  static TouchRequest repeated(TouchRequest request) {
-    TouchRequest.Builder repeated = request.toBuilder();
-    repeated.getOptionsBuilder().setRetry(true);
-    return repeated.build();
+  static TouchRequest asRetry(TouchRequest request) {
+    TouchRequest.Builder asRetry = request.toBuilder();
+    asRetry.getOptionsBuilder().setRetry(true);
+    return asRetry.build();
   }
 
-  static UpdateRequest repeated(UpdateRequest request) {
-    UpdateRequest.Builder repeated = request.toBuilder();
-    repeated.getOptionsBuilder().setRetry(true);
-    return repeated.build();
+  static UpdateRequest asRetry(UpdateRequest request) {
+    UpdateRequest.Builder asRetry = request.toBuilder();
+    asRetry.getOptionsBuilder().setRetry(true);
+    return asRetry.build();
   }
 
-  static Mutation repeated(Mutation mutation) {
+  static Mutation asRetry(Mutation mutation) {
     return mutation.hasPut()
-        ? Mutation.newBuilder().setPut(repeated(mutation.getPut())).build()
-        : Mutation.newBuilder().setDelete(repeated(mutation.getDelete())).build();
+        ? Mutation.newBuilder().setPut(asRetry(mutation.getPut())).build()
+        : Mutation.newBuilder().setDelete(asRetry(mutation.getDelete())).build();
   }
 
   /** Marks a pipelined write as a retry. Reads are left unchanged. */
-  static void repeat(Operation.Builder operation) {
+  static void markRetry(Operation.Builder operation) {
     switch (operation.getOpCase()) {
       case PUT -> operation.getPutBuilder().getOptionsBuilder().setRetry(true);
       case DELETE -> operation.getDeleteBuilder().getOptionsBuilder().setRetry(true);
@@ -166,7 +166,7 @@ final class Requests {
     options.handoff().ifPresent(mode -> message.setHandoff(handoff(mode)));
     options.durability().ifPresent(mode -> message.setDurability(durability(mode)));
     options.requestId().ifPresent(id -> message.setRequestId(id.toByteString()));
-    if (options.requestId().isPresent() && !options.isDrawn()) {
+    if (options.requestId().isPresent() && !options.isGenerated()) {
       // The caller chose the ID, so the write may have been sent before.
       message.setRetry(true);
     }

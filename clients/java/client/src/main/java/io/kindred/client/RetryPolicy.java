@@ -36,23 +36,23 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
    * Decides whether and when to retry.
    *
    * @param failure the last attempt's failure
-   * @param repeatable true for a read, or for a write with a request ID
+   * @param retryable true for a read, or for a write with a request ID
    * @param attemptsMade the number of attempts so far
    * @param remaining how much time the operation has left
    * @return the delay before the next attempt, or empty to give up
    */
   Optional<Duration> nextAttempt(
-      AttemptFailure failure, boolean repeatable, int attemptsMade, Duration remaining) {
-    if (attemptsMade >= attemptsMax || !isTransient(failure, repeatable)) {
+      AttemptFailure failure, boolean retryable, int attemptsMade, Duration remaining) {
+    if (attemptsMade >= attemptsMax || !isTransient(failure, retryable)) {
       return Optional.empty();
     }
     Duration wait = backoff(attemptsMade);
-    Duration asked = failure.detail().flatMap(ErrorDetail::retryAfter).orElse(Duration.ZERO);
-    wait = wait.compareTo(asked) < 0 ? asked : wait;
+    Duration requested = failure.detail().flatMap(ErrorDetail::retryAfter).orElse(Duration.ZERO);
+    wait = wait.compareTo(requested) < 0 ? requested : wait;
     return wait.compareTo(remaining) < 0 ? Optional.of(wait) : Optional.empty();
   }
 
-  private static boolean isTransient(AttemptFailure failure, boolean repeatable) {
+  private static boolean isTransient(AttemptFailure failure, boolean retryable) {
     if (failure.detail().isPresent()) {
       ErrorDetail detail = failure.detail().get();
       if (detail.reason() == ErrorReason.UNSPECIFIED) {
@@ -61,7 +61,7 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
       }
       return detail.safeToRetry() && TRANSIENT.contains(detail.reason());
     }
-    if (!repeatable && failure.sent()) {
+    if (!retryable && failure.sent()) {
       return false;
     }
     Status.Code code = failure.code();
@@ -83,12 +83,12 @@ record RetryPolicy(int attemptsMax, DoubleSupplier random) {
    * write, so the backoff range starts at the duration of that cycle.
    *
    * @param races the number of lost races
-   * @param round how long the last read and write took
+   * @param cycle how long the last read and write took
    * @return a random delay of at most one second
    */
-  Duration raceBackoff(int races, Duration round) {
+  Duration raceBackoff(int races, Duration cycle) {
     // Cap the shift to avoid overflow. The backoff reaches its maximum well before the cap.
-    Duration most = round.multipliedBy(1L << Math.min(races - 1, 10));
+    Duration most = cycle.multipliedBy(1L << Math.min(races - 1, 10));
     most = most.compareTo(BACKOFF_MAX) < 0 ? most : BACKOFF_MAX;
     return Duration.ofNanos((long) (random.getAsDouble() * most.toNanos()));
   }

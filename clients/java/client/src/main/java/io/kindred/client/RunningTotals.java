@@ -27,18 +27,18 @@ final class RunningTotals {
     return add(amount, true);
   }
 
-  private CompletableFuture<Long> add(long amount, boolean mayBeginAnew) {
+  private CompletableFuture<Long> add(long amount, boolean mayRestart) {
     Row known = row;
     boolean fits = known != null && fits(known.total, amount);
     // A total that would overflow 64 bits continues in a new row. A new row can't undo an uncertain
     // addition in the old row, so the old row is corrected first.
-    if (known == null || !fits && !known.unsettled) {
+    if (known == null || !fits && !known.uncertain) {
       return field
           .update(change(RunningTotal.newBuilder()))
           .thenCompose(
               begun -> {
                 row = new Row(begun.getWriterId(), 0, 0, false);
-                return add(amount, mayBeginAnew);
+                return add(amount, mayRestart);
               });
     }
     long sequence = known.sequence + 1;
@@ -50,16 +50,18 @@ final class RunningTotals {
         .handle(
             (response, error) -> {
               if (error != null) {
-                return failed(known, cause(error), amount, mayBeginAnew);
+                return failed(known, cause(error), amount, mayRestart);
               }
               row = new Row(known.writerId, sequence, total, false);
-              return fits ? field.shown(response, AsyncDataTypes.COUNT) : add(amount, mayBeginAnew);
+              return fits
+                  ? field.valueAfter(response, AsyncDataTypes.COUNT)
+                  : add(amount, mayRestart);
             })
         .thenCompose(Function.identity());
   }
 
   /** Makes the next request undo an amount that was counted after its caller stopped waiting. */
-  void leaveOut(long amount) {
+  void undo(long amount) {
     Row known = row;
     if (fits(known.total, -amount)) {
       row = new Row(known.writerId, known.sequence, known.total - amount, true);
@@ -67,19 +69,19 @@ final class RunningTotals {
   }
 
   private CompletableFuture<Long> failed(
-      Row known, Throwable error, long amount, boolean mayBeginAnew) {
+      Row known, Throwable error, long amount, boolean mayRestart) {
     Optional<KindredException> failure =
-        error instanceof KindredException told ? Optional.of(told) : Optional.empty();
-    boolean unsettled =
-        known.unsettled
+        error instanceof KindredException thrown ? Optional.of(thrown) : Optional.empty();
+    boolean uncertain =
+        known.uncertain
             || failure.map(KindredException::outcome).orElse(null) != WriteOutcome.NOT_APPLIED;
     if (failure.map(KindredException::reason).orElse(null) != ErrorReason.WRITER_EXPIRED) {
-      row = new Row(known.writerId, known.sequence + 1, known.total, unsettled);
+      row = new Row(known.writerId, known.sequence + 1, known.total, uncertain);
       return CompletableFuture.failedFuture(error);
     }
     row = null;
     // A new row can't undo an uncertain addition, so the caller must see that error.
-    return mayBeginAnew && !unsettled ? add(amount, false) : CompletableFuture.failedFuture(error);
+    return mayRestart && !uncertain ? add(amount, false) : CompletableFuture.failedFuture(error);
   }
 
   /** Unwraps the CompletionException that dependent futures add. */
@@ -103,8 +105,8 @@ final class RunningTotals {
    * One writer's state in the stored counter.
    *
    * @param total the sum of all confirmed additions
-   * @param unsettled whether a failed request may have added more, which the next successful
+   * @param uncertain whether a failed request may have added more, which the next successful
    *     request undoes
    */
-  private record Row(ByteString writerId, long sequence, long total, boolean unsettled) {}
+  private record Row(ByteString writerId, long sequence, long total, boolean uncertain) {}
 }

@@ -55,7 +55,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
             .setContent(ScanRequest.Content.CONTENT_KEYS)
             .setOptions(Requests.read(read.build()))
             .build();
-    return new Scan<>(engine, request, row -> Answers.key(row.getKey()));
+    return new Scan<>(engine, request, row -> Responses.key(row.getKey()));
   }
 
   /**

@@ -26,7 +26,7 @@ final class UnaryOperation<Q, R, T> {
   private final Engine engine;
   private final MethodDescriptor<Q, R> method;
   private final Q request;
-  private final UnaryOperator<Q> repeated;
+  private final UnaryOperator<Q> asRetry;
   private final Optional<Key> key;
   private final Attempts attempts;
   private final Function<R, T> decode;
@@ -38,20 +38,20 @@ final class UnaryOperation<Q, R, T> {
   /**
    * Creates the operation without starting it.
    *
-   * @param repeated builds the request for a retry after an attempt that may have been applied
+   * @param asRetry builds the request for a retry after an attempt that may have been applied
    */
   UnaryOperation(
       Engine engine,
       MethodDescriptor<Q, R> method,
       Q request,
-      UnaryOperator<Q> repeated,
+      UnaryOperator<Q> asRetry,
       Optional<Key> key,
       Attempts attempts,
       Function<R, T> decode) {
     this.engine = engine;
     this.method = method;
     this.request = request;
-    this.repeated = repeated;
+    this.asRetry = asRetry;
     this.key = key;
     this.attempts = attempts;
     this.decode = decode;
@@ -59,7 +59,7 @@ final class UnaryOperation<Q, R, T> {
 
   CompletableFuture<T> start() {
     result.whenComplete(
-        (answer, error) -> {
+        (response, error) -> {
           if (result.isCancelled()) {
             cancelCall();
           }
@@ -94,7 +94,7 @@ final class UnaryOperation<Q, R, T> {
             .withDeadlineAfter(attempts.remaining().toNanos(), TimeUnit.NANOSECONDS)
             .withStreamTracerFactory(tracer.factory());
     ClientCall<Q, R> next = endpoint.channel().newCall(method, options);
-    next.start(new Answer(tracer), new Metadata());
+    next.start(new ResponseListener(tracer), new Metadata());
     call = next;
     if (result.isDone()) {
       // The caller canceled between attempts, or before the call field was set.
@@ -102,7 +102,7 @@ final class UnaryOperation<Q, R, T> {
       return;
     }
     next.request(2);
-    next.sendMessage(attempts.maybeApplied() ? repeated.apply(request) : request);
+    next.sendMessage(attempts.maybeApplied() ? asRetry.apply(request) : request);
     next.halfClose();
   }
 
@@ -133,11 +133,11 @@ final class UnaryOperation<Q, R, T> {
   }
 
   /** Listens for the response to one attempt. */
-  private final class Answer extends ClientCall.Listener<R> {
+  private final class ResponseListener extends ClientCall.Listener<R> {
     private final SentTracer tracer;
     private R message;
 
-    Answer(SentTracer tracer) {
+    ResponseListener(SentTracer tracer) {
       this.tracer = tracer;
     }
 
@@ -157,13 +157,13 @@ final class UnaryOperation<Q, R, T> {
       }
     }
 
-    private void succeeded(R answer) {
+    private void succeeded(R response) {
       T decoded;
       try {
-        decoded = decode.apply(answer);
+        decoded = decode.apply(response);
       } catch (RuntimeException e) {
         result.completeExceptionally(
-            attempts.finallyFailed(AttemptFailure.ofAnswer(e, endpoint.address())));
+            attempts.finallyFailed(AttemptFailure.ofDecodeError(e, endpoint.address())));
         return;
       }
       result.complete(decoded);

@@ -48,7 +48,7 @@ final class UpdateOperation {
   private int begun;
   private int resolved;
   private int races;
-  private long roundBeganNanos;
+  private long cycleStartNanos;
 
   /**
    * Creates the operation without starting it.
@@ -76,7 +76,7 @@ final class UpdateOperation {
 
   CompletableFuture<UpdateResult> start() {
     result.whenComplete(
-        (answer, error) -> {
+        (value, error) -> {
           if (result.isCancelled()) {
             current.cancel(true);
           }
@@ -87,7 +87,7 @@ final class UpdateOperation {
 
   private void read() {
     begun++;
-    roundBeganNanos = System.nanoTime();
+    cycleStartNanos = System.nanoTime();
     run(() -> client.get(key, readOptions(seen)), this::modify, this::fail);
   }
 
@@ -125,11 +125,11 @@ final class UpdateOperation {
         () ->
             store(next, state.context(), options.expiry(), begun == 1 ? write : write.anonymous()),
         written -> written(next, written),
-        error -> refused(error, state));
+        error -> writeFailed(error, state));
   }
 
   /** Handles a failure to write the result of the caller's function. */
-  private void refused(KindredException error, GetResult state) {
+  private void writeFailed(KindredException error, GetResult state) {
     boolean lost =
         error.outcome() == WriteOutcome.NOT_APPLIED && LOST_RACE.contains(error.reason());
     if (!lost) {
@@ -151,7 +151,7 @@ final class UpdateOperation {
     // The backoff lets one of the racing updates resolve the siblings for all of them.
     if (!written.raced()
         || resolver.isEmpty()
-        || !pause(() -> settle(written.context(), written.dot(), done))) {
+        || !pause(() -> resolveSiblings(written.context(), written.dot(), done))) {
       result.complete(done);
     }
   }
@@ -163,8 +163,8 @@ final class UpdateOperation {
    * @param written the dot of this update's last write
    * @param done the result to return if time runs out
    */
-  private void settle(CausalContext seenLast, Dot written, UpdateResult done) {
-    roundBeganNanos = System.nanoTime();
+  private void resolveSiblings(CausalContext seenLast, Dot written, UpdateResult done) {
+    cycleStartNanos = System.nanoTime();
     run(
         () -> client.get(key, readOptions(Optional.of(seenLast))),
         state -> {
@@ -175,7 +175,7 @@ final class UpdateOperation {
             resolve(conflict, written);
           }
         },
-        error -> unsettled(error, List.of(), seenLast, done));
+        error -> resolveFailed(error, List.of(), seenLast, done));
   }
 
   private void resolve(Conflict conflict, Dot written) {
@@ -211,8 +211,8 @@ final class UpdateOperation {
         next -> written(value, next),
         error -> {
           if (!LOST_RACE.contains(error.reason())) {
-            unsettled(error, conflict.versions(), conflict.context(), merged);
-          } else if (!pause(() -> settle(conflict.context(), written, merged))) {
+            resolveFailed(error, conflict.versions(), conflict.context(), merged);
+          } else if (!pause(() -> resolveSiblings(conflict.context(), written, merged))) {
             result.complete(merged);
           }
         });
@@ -227,12 +227,12 @@ final class UpdateOperation {
   private boolean pause(Runnable task) {
     races++;
     long now = System.nanoTime();
-    Duration wait = engine.raceBackoff(races, Duration.ofNanos(now - roundBeganNanos));
+    Duration wait = engine.raceBackoff(races, Duration.ofNanos(now - cycleStartNanos));
     return now + wait.toNanos() - deadlineNanos < 0 && engine.later(wait, context, task);
   }
 
   /** Handles a read or write that failed after the update's own write was applied. */
-  private void unsettled(
+  private void resolveFailed(
       KindredException error, List<Version> versions, CausalContext seenLast, UpdateResult done) {
     if (error.code() == Status.Code.DEADLINE_EXCEEDED) {
       // The update itself succeeded, and the next update resolves the remaining siblings.
@@ -301,10 +301,10 @@ final class UpdateOperation {
         future.cancel(true);
       }
       future.whenComplete(
-          (answer, error) -> {
+          (value, error) -> {
             try {
               if (error == null) {
-                then.accept(answer);
+                then.accept(value);
               } else if (cause(error) instanceof KindredException known) {
                 otherwise.accept(known);
               } else {

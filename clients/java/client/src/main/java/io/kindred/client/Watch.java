@@ -118,7 +118,7 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
   void used(WatchResponse message) {
     request = request.toBuilder().setResumeToken(message.getResumeToken()).build();
     if (message.hasCompleteUntil()) {
-      completeUntil = Optional.of(Answers.instant(message.getCompleteUntil()));
+      completeUntil = Optional.of(Responses.instant(message.getCompleteUntil()));
     }
   }
 

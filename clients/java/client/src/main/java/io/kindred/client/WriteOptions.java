@@ -17,7 +17,7 @@ public final class WriteOptions {
   private final Optional<RequestId> requestId;
 
   /** True if the request ID was generated for this write, so it has never been sent before. */
-  private final boolean drawn;
+  private final boolean generated;
 
   private WriteOptions(Builder builder) {
     consistency = builder.consistency;
@@ -25,7 +25,7 @@ public final class WriteOptions {
     handoff = builder.handoff;
     durability = builder.durability;
     requestId = builder.requestId;
-    drawn = builder.drawn;
+    generated = builder.generated;
   }
 
   /**
@@ -59,17 +59,17 @@ public final class WriteOptions {
     builder.handoff = handoff;
     builder.durability = durability;
     builder.requestId = requestId;
-    builder.drawn = drawn;
+    builder.generated = generated;
     return builder;
   }
 
   /** Returns these options with a request ID, generating one if necessary. */
   WriteOptions identified() {
-    return requestId.isPresent() ? this : toBuilder().drawn(RequestId.random()).build();
+    return requestId.isPresent() ? this : toBuilder().generated(RequestId.random()).build();
   }
 
-  boolean isDrawn() {
-    return drawn;
+  boolean isGenerated() {
+    return generated;
   }
 
   /** Returns these options without a request ID, for use with a different write. */
@@ -134,7 +134,7 @@ public final class WriteOptions {
     private Optional<Handoff> handoff = Optional.empty();
     private Optional<Durability> durability = Optional.empty();
     private Optional<RequestId> requestId = Optional.empty();
-    private boolean drawn;
+    private boolean generated;
 
     private Builder() {}
 
@@ -192,14 +192,14 @@ public final class WriteOptions {
      */
     public Builder requestId(RequestId id) {
       requestId = Optional.of(id);
-      drawn = false;
+      generated = false;
       return this;
     }
 
     /** Sets a newly generated request ID. */
-    Builder drawn(RequestId id) {
+    Builder generated(RequestId id) {
       requestId = Optional.of(id);
-      drawn = true;
+      generated = true;
       return this;
     }
 

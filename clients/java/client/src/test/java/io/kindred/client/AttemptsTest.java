@@ -18,7 +18,7 @@ class AttemptsTest {
     return Attempts.ofWrite(policy, Duration.ofMinutes(1), id);
   }
 
-  private static AttemptFailure refused(ErrorReason reason) {
+  private static AttemptFailure rejected(ErrorReason reason) {
     ErrorDetail detail =
         new ErrorDetail(
             reason,
@@ -37,10 +37,10 @@ class AttemptsTest {
   }
 
   @Test
-  void aWriteThatTheServerRefusedIsNotApplied() {
+  void aRejectedWriteIsNotApplied() {
     Attempts attempts = write();
     attempts.begin();
-    KindredException error = attempts.finallyFailed(refused(ErrorReason.NOT_ENOUGH_REPLICAS));
+    KindredException error = attempts.finallyFailed(rejected(ErrorReason.NOT_ENOUGH_REPLICAS));
     assertEquals(WriteOutcome.NOT_APPLIED, error.outcome());
     assertEquals(ErrorReason.NOT_ENOUGH_REPLICAS, error.reason());
     assertEquals(Optional.of(id), error.requestId());
@@ -48,19 +48,19 @@ class AttemptsTest {
   }
 
   @Test
-  void onceUnknownAlwaysUnknown() {
+  void anUnknownOutcomeStaysUnknown() {
     Attempts attempts = write();
     attempts.begin();
     assertTrue(
         attempts.failed(RetryPolicyTest.failure(Status.Code.UNAVAILABLE, true, true)).isPresent());
     attempts.begin();
-    KindredException error = attempts.finallyFailed(refused(ErrorReason.INVALID_REQUEST));
+    KindredException error = attempts.finallyFailed(rejected(ErrorReason.INVALID_REQUEST));
     assertEquals(WriteOutcome.UNKNOWN, error.outcome());
     assertEquals(2, error.attempts());
   }
 
   @Test
-  void aWriteThatNeverLeftIsNotApplied() {
+  void anUnsentWriteIsNotApplied() {
     Attempts attempts = write();
     attempts.begin();
     KindredException error =
@@ -70,7 +70,7 @@ class AttemptsTest {
   }
 
   @Test
-  void aCancelledWriteIsUnknownIfItWasSent() {
+  void aCanceledWriteIsUnknownIfItWasSent() {
     assertEquals(WriteOutcome.UNKNOWN, write().cancelled(true, "a:1").outcome());
     assertEquals(WriteOutcome.NOT_APPLIED, write().cancelled(false, "a:1").outcome());
   }

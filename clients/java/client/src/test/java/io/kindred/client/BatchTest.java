@@ -67,17 +67,18 @@ class BatchTest {
               true));
 
   @Test
-  void readsOnlyWhatIsOpenAgain() {
+  void retriesOnlyPendingReads() {
     node.onBatchGet =
-        (request, answers) -> {
+        (request, observer) -> {
           if (node.batchGets.size() == 1) {
-            answers.onNext(found(2, "C"));
-            answers.onNext(BatchGetResponse.newBuilder().setIndex(0).setStatus(OVERLOADED).build());
-            answers.onError(Status.UNAVAILABLE.asRuntimeException());
+            observer.onNext(found(2, "C"));
+            observer.onNext(
+                BatchGetResponse.newBuilder().setIndex(0).setStatus(OVERLOADED).build());
+            observer.onError(Status.UNAVAILABLE.asRuntimeException());
           } else {
-            answers.onNext(found(1, "B"));
-            answers.onNext(found(0, "A"));
-            answers.onCompleted();
+            observer.onNext(found(1, "B"));
+            observer.onNext(found(0, "A"));
+            observer.onCompleted();
           }
         };
     List<BatchItem<GetResult>> items = client.batchGet(KEYS);
@@ -97,16 +98,16 @@ class BatchTest {
   }
 
   @Test
-  void writesOnlyWhatIsOpenAgainUnderTheSameIds() {
+  void retriesOnlyPendingWritesWithTheSameIds() {
     node.onBatchWrite =
-        (request, answers) -> {
+        (request, observer) -> {
           if (node.batchWrites.size() == 1) {
-            answers.onNext(item(0).setStatus(NO_BUCKET).build());
-            answers.onNext(item(1).setPut(ScriptedNode.stored("c", 1)).build());
-            answers.onError(Status.UNAVAILABLE.asRuntimeException());
+            observer.onNext(item(0).setStatus(NO_BUCKET).build());
+            observer.onNext(item(1).setPut(ScriptedNode.stored("c", 1)).build());
+            observer.onError(Status.UNAVAILABLE.asRuntimeException());
           } else {
-            answers.onNext(item(0).setStatus(NO_BUCKET).build());
-            answers.onCompleted();
+            observer.onNext(item(0).setStatus(NO_BUCKET).build());
+            observer.onCompleted();
           }
         };
     RequestId batch = RequestId.copyOf(new byte[16]);
@@ -134,12 +135,12 @@ class BatchTest {
   }
 
   @Test
-  void anItemWithOptionsOfItsOwnHasTheIdOfItsPosition() {
+  void anItemWithItsOwnOptionsDerivesItsIdFromItsIndex() {
     node.onBatchWrite =
-        (request, answers) -> {
-          answers.onNext(item(0).setPut(ScriptedNode.stored("c", 1)).build());
-          answers.onNext(item(1).setPut(ScriptedNode.stored("c", 1)).build());
-          answers.onCompleted();
+        (request, observer) -> {
+          observer.onNext(item(0).setPut(ScriptedNode.stored("c", 1)).build());
+          observer.onNext(item(1).setPut(ScriptedNode.stored("c", 1)).build());
+          observer.onCompleted();
         };
     RequestId batch = RequestId.random();
     RequestId own = RequestId.random();
@@ -158,10 +159,10 @@ class BatchTest {
   }
 
   @Test
-  void aBatchThatIsRefusedAsAWholeFailsAsAWhole() {
+  void aRejectedBatchFailsAsAWhole() {
     node.onBatchGet =
-        (request, answers) ->
-            answers.onError(
+        (request, observer) ->
+            observer.onError(
                 ScriptedNode.failure(
                     Status.Code.INVALID_ARGUMENT,
                     ScriptedNode.detail(
@@ -173,13 +174,13 @@ class BatchTest {
   }
 
   @Test
-  void tellsOfItemsAsTheyCome() {
+  void reportsItemsAsTheyArrive() {
     node.onBatchGet =
-        (request, answers) -> {
-          answers.onNext(found(1, "B"));
-          answers.onNext(found(2, "C"));
-          answers.onNext(found(0, "A"));
-          answers.onCompleted();
+        (request, observer) -> {
+          observer.onNext(found(1, "B"));
+          observer.onNext(found(2, "C"));
+          observer.onNext(found(0, "A"));
+          observer.onCompleted();
         };
     StringBuilder order = new StringBuilder();
     client.batchGet(KEYS, ReadOptions.DEFAULT, item -> order.append(item.index()));

@@ -60,23 +60,23 @@ class ClientTest {
     for (ScriptedNode node : List.of(first, second)) {
       var succeed = node.onPut;
       node.onPut =
-          (request, answer) -> {
+          (request, observer) -> {
             if (count.getAndIncrement() == 0) {
-              answer.onError(error);
+              observer.onError(error);
             } else {
-              succeed.accept(request, answer);
+              succeed.accept(request, observer);
             }
           };
     }
   }
 
   private void failPuts(RuntimeException error) {
-    first.onPut = (request, answer) -> answer.onError(error);
-    second.onPut = (request, answer) -> answer.onError(error);
+    first.onPut = (request, observer) -> observer.onError(error);
+    second.onPut = (request, observer) -> observer.onError(error);
   }
 
   @Test
-  void sendsAWriteAgainElsewhereUnderTheSameRequestId() {
+  void retriesAWriteOnAnotherNodeWithTheSameRequestId() {
     failFirstPut(Status.UNAVAILABLE.asRuntimeException());
     client.put(KEY, Value.of("milk"));
     assertEquals(1, first.puts.size());
@@ -89,7 +89,7 @@ class ClientTest {
   }
 
   @Test
-  void eachWriteHasARequestIdOfItsOwn() {
+  void eachWriteGetsAUniqueRequestId() {
     client.put(KEY, Value.of("milk"));
     client.put(KEY, Value.of("milk"));
     assertNotEquals(
@@ -97,7 +97,7 @@ class ClientTest {
   }
 
   @Test
-  void takesTurnsBetweenEndpoints() {
+  void usesEndpointsRoundRobin() {
     // Both nodes are connected once each has responded.
     for (int i = 0; i < 20; i++) {
       client.get(KEY);
@@ -106,7 +106,7 @@ class ClientTest {
   }
 
   @Test
-  void doesNotRepeatWhatTheServerRefuses() {
+  void doesNotRetryARejectedRequest() {
     failPuts(
         ScriptedNode.failure(
             Status.Code.INVALID_ARGUMENT,
@@ -125,7 +125,7 @@ class ClientTest {
   }
 
   @Test
-  void aWriteThatBrokeOffIsUnknown() {
+  void anInterruptedWriteHasAnUnknownOutcome() {
     failPuts(Status.UNAVAILABLE.asRuntimeException());
     KindredException error =
         assertThrows(KindredException.class, () -> client.put(KEY, Value.of("milk")));
@@ -138,12 +138,12 @@ class ClientTest {
   }
 
   @Test
-  void aRefusalAfterAnUnknownAttemptLeavesItUnknown() {
+  void theOutcomeStaysUnknownAfterALaterRejection() {
     AtomicInteger count = new AtomicInteger();
     for (ScriptedNode node : List.of(first, second)) {
       node.onPut =
-          (request, answer) ->
-              answer.onError(
+          (request, observer) ->
+              observer.onError(
                   count.getAndIncrement() == 0
                       ? Status.UNAVAILABLE.asRuntimeException()
                       : ScriptedNode.failure(
@@ -160,7 +160,7 @@ class ClientTest {
   }
 
   @Test
-  void anEndpointThatIsNotThereHasAppliedNothing() {
+  void aWriteToAnUnreachableEndpointIsNotApplied() {
     try (KindredClient lost =
         KindredClient.builder()
             .endpoints("nobody-is-called-this")
@@ -174,7 +174,7 @@ class ClientTest {
   }
 
   @Test
-  void passesOverAnEndpointThatIsNotThere() {
+  void skipsAnUnreachableEndpoint() {
     try (KindredClient some =
         KindredClient.builder()
             .endpoints("nobody-is-called-this", first.name())
@@ -187,9 +187,9 @@ class ClientTest {
   }
 
   @Test
-  void theTimeoutIsOfTheWholeOperation() {
-    first.onGet = (request, answer) -> {};
-    second.onGet = (request, answer) -> {};
+  void theTimeoutCoversAllAttempts() {
+    first.onGet = (request, observer) -> {};
+    second.onGet = (request, observer) -> {};
     try (KindredClient impatient = builder().timeout(Duration.ofMillis(100)).build()) {
       KindredException error = assertThrows(KindredException.class, () -> impatient.get(KEY));
       assertEquals(Status.Code.DEADLINE_EXCEEDED, error.code());
@@ -199,12 +199,12 @@ class ClientTest {
   }
 
   @Test
-  void interruptingAThreadThatWaitsCancelsItsOperation() throws InterruptedException {
+  void interruptingABlockedThreadCancelsItsOperation() throws InterruptedException {
     CountDownLatch arrived = new CountDownLatch(1);
     CountDownLatch cancelled = new CountDownLatch(1);
     for (ScriptedNode node : List.of(first, second)) {
       node.onPut =
-          (request, answer) -> {
+          (request, observer) -> {
             io.grpc.Context.current().addListener(c -> cancelled.countDown(), Runnable::run);
             arrived.countDown();
           };
@@ -229,12 +229,12 @@ class ClientTest {
   }
 
   @Test
-  void cancellingAFutureCancelsTheCall() throws InterruptedException {
+  void cancelingAFutureCancelsTheCall() throws InterruptedException {
     CountDownLatch arrived = new CountDownLatch(1);
     CountDownLatch cancelled = new CountDownLatch(1);
     for (ScriptedNode node : List.of(first, second)) {
       node.onGet =
-          (request, answer) -> {
+          (request, observer) -> {
             io.grpc.Context.current().addListener(c -> cancelled.countDown(), Runnable::run);
             arrived.countDown();
           };
@@ -247,11 +247,11 @@ class ClientTest {
   }
 
   @Test
-  void answersAreSumsOfThree() {
+  void returnsSiblingsAsAConflictWithTheirContext() {
     for (ScriptedNode node : List.of(first, second)) {
       node.onGet =
-          (request, answer) ->
-              ScriptedNode.succeed(answer, ScriptedNode.conflict("both", "eggs", "bread"));
+          (request, observer) ->
+              ScriptedNode.succeed(observer, ScriptedNode.conflict("both", "eggs", "bread"));
     }
     GetResult.Conflict conflict = assertInstanceOf(GetResult.Conflict.class, client.get(KEY));
     assertEquals(List.of("eggs", "bread"), conflict.values().stream().map(Value::text).toList());
@@ -277,7 +277,7 @@ class ClientTest {
   }
 
   @Test
-  void aClosedClientRefusesOperations() {
+  void aClosedClientRejectsOperations() {
     KindredPipeline pipeline = client.pipeline();
     client.close();
     assertThrows(KindredException.class, () -> client.get(KEY));
@@ -297,7 +297,7 @@ class ClientTest {
   }
 
   @Test
-  void closingBetweenAttemptsDoesNotForgetWhatMayBeApplied() throws Exception {
+  void closingBetweenAttemptsKeepsTheOutcomeUnknown() throws Exception {
     failPuts(
         ScriptedNode.failure(
             Status.Code.UNAVAILABLE,
@@ -317,7 +317,7 @@ class ClientTest {
   }
 
   @Test
-  void failuresOfFuturesAreThoseOfTheBlockingClient() {
+  void futuresFailWithTheSameExceptionAsBlockingCalls() {
     failPuts(Status.PERMISSION_DENIED.asRuntimeException());
     ExecutionException error =
         assertThrows(

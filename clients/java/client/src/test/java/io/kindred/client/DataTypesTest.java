@@ -53,7 +53,8 @@ class DataTypesTest {
 
   DataTypesTest() {
     node.onUpdate = this::tally;
-    node.onGet = (request, answer) -> ScriptedNode.succeed(answer, ScriptedNode.merged(value()));
+    node.onGet =
+        (request, observer) -> ScriptedNode.succeed(observer, ScriptedNode.merged(value()));
   }
 
   @AfterEach
@@ -70,16 +71,16 @@ class DataTypesTest {
     return MergedValue.newBuilder().setCount(count.get()).putFields("tags", tags).build();
   }
 
-  private void tally(UpdateRequest request, StreamObserver<UpdateResponse> answer) {
+  private void tally(UpdateRequest request, StreamObserver<UpdateResponse> observer) {
     request.getChangesList().forEach(change -> count.addAndGet(change.getCount()));
-    ScriptedNode.succeed(answer, UpdateResponse.newBuilder().setValue(value()).build());
+    ScriptedNode.succeed(observer, UpdateResponse.newBuilder().setValue(value()).build());
   }
 
   private void holdBackUpdates() {
-    node.onUpdate = (request, answer) -> heldBack.add(() -> tally(request, answer));
+    node.onUpdate = (request, observer) -> heldBack.add(() -> tally(request, observer));
   }
 
-  private void answerNext() {
+  private void respondToNext() {
     while (heldBack.isEmpty()) {
       Thread.onSpinWait();
     }
@@ -91,15 +92,15 @@ class DataTypesTest {
   }
 
   @Test
-  void aCounterSendsTogetherWhatComesMeanwhile() throws Exception {
+  void aCounterBatchesConcurrentAdditions() throws Exception {
     holdBackUpdates();
     AsyncCounter visits = client.async().counter("default", "visits");
     CompletableFuture<Long> first = visits.add(1);
     CompletableFuture<Long> second = visits.add(2);
     CompletableFuture<Long> third = visits.subtract(1);
     CompletableFuture<Long> large = visits.add(1L << 60);
-    answerNext();
-    answerNext();
+    respondToNext();
+    respondToNext();
     long sum = (1L << 60) + 2;
     assertEquals(
         List.of(1L, sum, sum, sum), List.of(first.get(), second.get(), third.get(), large.get()));
@@ -108,20 +109,20 @@ class DataTypesTest {
   }
 
   @Test
-  void whatDoesNotFitIntoOneChangeGoesIntoTheNext() throws Exception {
+  void splitsABatchThatWouldOverflow() throws Exception {
     holdBackUpdates();
     AsyncCounter visits = client.async().counter("default", "visits");
-    List<CompletableFuture<Long>> answers =
+    List<CompletableFuture<Long>> results =
         List.of(visits.add(0), visits.add(Long.MAX_VALUE), visits.add(1), visits.add(-3));
     for (int i = 0; i < 3; i++) {
-      answerNext();
+      respondToNext();
     }
-    CompletableFuture.allOf(answers.toArray(CompletableFuture[]::new)).get();
+    CompletableFuture.allOf(results.toArray(CompletableFuture[]::new)).get();
     assertEquals(List.of(0L, Long.MAX_VALUE, -2L), amounts());
   }
 
   @Test
-  void whatIsCancelledBeforeItWasSentDoesNotCount() throws Exception {
+  void anAdditionCanceledBeforeSendingIsNotCounted() throws Exception {
     holdBackUpdates();
     AsyncCounter visits = client.async().counter("default", "visits");
     CompletableFuture<Long> sent;
@@ -135,8 +136,8 @@ class DataTypesTest {
     dropped.cancel(true);
     assertEquals(WriteOutcome.UNKNOWN, failure(sent).outcome());
     assertEquals(WriteOutcome.NOT_APPLIED, failure(unsent).outcome());
-    answerNext();
-    answerNext();
+    respondToNext();
+    respondToNext();
     assertEquals(9, last.get());
     assertEquals(List.of(1L, 8L), amounts());
   }
@@ -147,11 +148,11 @@ class DataTypesTest {
   }
 
   @Test
-  void anAttemptAfterTheFirstSaysThatItIsOne() {
+  void setsTheRetryFlagOnRetries() {
     node.onUpdate =
-        (request, answer) -> {
+        (request, observer) -> {
           node.onUpdate = this::tally;
-          answer.onError(Status.UNAVAILABLE.asRuntimeException());
+          observer.onError(Status.UNAVAILABLE.asRuntimeException());
         };
     Counter visits = client.counter("default", "visits");
     assertEquals(1, visits.add(1));
@@ -165,11 +166,11 @@ class DataTypesTest {
   }
 
   @Test
-  void aCounterGoesOnAfterAFailure() {
+  void aCounterKeepsWorkingAfterAFailure() {
     node.onUpdate =
-        (request, answer) -> {
+        (request, observer) -> {
           node.onUpdate = this::tally;
-          answer.onError(Status.INVALID_ARGUMENT.asRuntimeException());
+          observer.onError(Status.INVALID_ARGUMENT.asRuntimeException());
         };
     Counter visits = client.counter("default", "visits");
     assertThrows(KindredException.class, () -> visits.add(1));
@@ -177,28 +178,28 @@ class DataTypesTest {
   }
 
   @Test
-  void anExactCounterTellsWhenWhatHasFailedMayCount() throws Exception {
+  void anExactCounterReportsWhenAFailedAdditionMayCount() throws Exception {
     node.onUpdate =
-        (request, answer) -> {
+        (request, observer) -> {
           switch (node.updates.size()) {
-            case 2 -> answer.onError(refused(false));
-            case 3, 6 -> answer.onError(refused(true));
-            default -> countTotal(request, answer);
+            case 2 -> observer.onError(rejected(false));
+            case 3, 6 -> observer.onError(rejected(true));
+            default -> countTotal(request, observer);
           }
         };
     AsyncCounter visits = client.async().dataTypes(KEY, DataTypeOptions.DEFAULT).exactCounter();
-    assertEquals(WriteOutcome.UNKNOWN, told(visits.add(5)).outcome());
-    assertEquals(ErrorReason.WRITER_EXPIRED, told(visits.add(2)).reason());
+    assertEquals(WriteOutcome.UNKNOWN, failureOf(visits.add(5)).outcome());
+    assertEquals(ErrorReason.WRITER_EXPIRED, failureOf(visits.add(2)).reason());
     assertEquals(3, visits.add(3).get());
     // No addition is uncertain, so the counter registers a new writer automatically.
     assertEquals(4, visits.add(4).get());
     assertEquals(List.of(0L, 5L, 2L, 0L, 3L, 7L, 0L, 4L), totals());
   }
 
-  private static void countTotal(UpdateRequest request, StreamObserver<UpdateResponse> answer) {
+  private static void countTotal(UpdateRequest request, StreamObserver<UpdateResponse> observer) {
     long total = request.getChanges(0).getRunningTotal().getTotal();
     ScriptedNode.succeed(
-        answer,
+        observer,
         UpdateResponse.newBuilder()
             .setWriterId(ScriptedNode.bytes("w"))
             .setValue(MergedValue.newBuilder().setCount(total))
@@ -212,50 +213,50 @@ class DataTypesTest {
   }
 
   @Test
-  void anExactCounterTakesBackWhatWasCancelled() throws Exception {
-    node.onUpdate = (request, answer) -> heldBack.add(() -> countTotal(request, answer));
+  void anExactCounterUndoesACanceledAddition() throws Exception {
+    node.onUpdate = (request, observer) -> heldBack.add(() -> countTotal(request, observer));
     AsyncCounter visits = client.async().dataTypes(KEY, DataTypeOptions.DEFAULT).exactCounter();
     CompletableFuture<Long> first = visits.add(1);
     CompletableFuture<Long> cancelled = visits.add(10);
     CompletableFuture<Long> besideIt = visits.add(100);
-    answerNext();
-    answerNext();
+    respondToNext();
+    respondToNext();
     assertEquals(1, first.get());
     while (heldBack.isEmpty()) {
       Thread.onSpinWait();
     }
     cancelled.cancel(true);
-    answerNext();
+    respondToNext();
     assertEquals(111, besideIt.get());
     CompletableFuture<Long> last = visits.add(1000);
-    answerNext();
+    respondToNext();
     assertEquals(1101, last.get());
     assertEquals(List.of(0L, 1L, 111L, 1101L), totals());
   }
 
   @Test
-  void anExactCounterThatIsFullLeavesOutWhatHasFailedBeforeItBeginsAnew() throws Exception {
+  void aFullExactCounterUndoesFailedAdditionsBeforeRestarting() throws Exception {
     node.onUpdate =
-        (request, answer) -> {
+        (request, observer) -> {
           if (node.updates.size() == 3) {
-            answer.onError(refused(false));
+            observer.onError(rejected(false));
           } else {
-            countTotal(request, answer);
+            countTotal(request, observer);
           }
         };
     AsyncCounter visits = client.async().dataTypes(KEY, DataTypeOptions.DEFAULT).exactCounter();
     visits.add(1).get();
-    assertEquals(WriteOutcome.UNKNOWN, told(visits.add(2)).outcome());
+    assertEquals(WriteOutcome.UNKNOWN, failureOf(visits.add(2)).outcome());
     assertEquals(Long.MAX_VALUE, visits.add(Long.MAX_VALUE).get());
     assertEquals(List.of(0L, 1L, 3L, 1L, 0L, Long.MAX_VALUE), totals());
   }
 
   /** Returns the future's own exception, without any wrapper. */
-  private static KindredException told(CompletableFuture<Long> future) throws Exception {
+  private static KindredException failureOf(CompletableFuture<Long> future) throws Exception {
     return (KindredException) future.handle((value, error) -> error).get();
   }
 
-  private static StatusRuntimeException refused(boolean expired) {
+  private static StatusRuntimeException rejected(boolean expired) {
     return ScriptedNode.failure(
         Status.Code.ABORTED,
         expired
@@ -296,14 +297,15 @@ class DataTypesTest {
   }
 
   @Test
-  void whatIsAbsentIsEmpty() {
+  void anAbsentKeyReadsAsEmpty() {
     DataTypes other = client.dataTypes(KEY, DataTypeOptions.at("tags", "other"));
     assertEquals(0, other.counter().value());
     assertEquals(Set.of(), other.set().members());
     assertFalse(other.flag().isEnabled());
     assertEquals(Optional.empty(), other.register().value());
     assertEquals(OptionalLong.empty(), other.maximum().value());
-    node.onGet = (request, answer) -> ScriptedNode.succeed(answer, ScriptedNode.absent("nothing"));
+    node.onGet =
+        (request, observer) -> ScriptedNode.succeed(observer, ScriptedNode.absent("nothing"));
     assertEquals(0, client.counter("default", "visits").value());
   }
 
@@ -311,7 +313,7 @@ class DataTypesTest {
   void flagsRegistersAndExtremaSendTheirChanges() {
     // The node echoes the change back as the value.
     node.onUpdate =
-        (request, answer) -> {
+        (request, observer) -> {
           Change change = request.getChanges(0);
           MergedValue.Builder value = MergedValue.newBuilder();
           switch (change.getChangeCase()) {
@@ -321,7 +323,7 @@ class DataTypesTest {
             case AT_MOST -> value.setAtMost(change.getAtMost());
             default -> throw new IllegalArgumentException(change.toString());
           }
-          ScriptedNode.succeed(answer, UpdateResponse.newBuilder().setValue(value).build());
+          ScriptedNode.succeed(observer, UpdateResponse.newBuilder().setValue(value).build());
         };
     assertTrue(client.flag("default", "open").enable());
     assertFalse(client.flag("default", "open").disable());
@@ -333,34 +335,34 @@ class DataTypesTest {
   }
 
   @Test
-  void aValueThatIsTooLargeForTheAnswerIsRead() {
+  void readsAValueThatIsTooLargeForTheUpdateResponse() {
     count.set(7);
     node.onUpdate =
-        (request, answer) ->
+        (request, observer) ->
             ScriptedNode.succeed(
-                answer,
+                observer,
                 UpdateResponse.newBuilder().setContext(ScriptedNode.bytes("updated")).build());
     assertEquals(7, client.counter("default", "visits").add(1));
     assertEquals(ScriptedNode.bytes("updated"), node.gets.get(0).getOptions().getMinContext());
   }
 
   @Test
-  void eachKindOfValueSaysHowToReadIt() {
+  void aTypeMismatchExplainsHowToReadTheValue() {
     KindredException merged = assertThrows(KindredException.class, () -> client.get(KEY));
     assertEquals(ErrorReason.TYPE_MISMATCH, merged.reason());
     assertEquals(Status.Code.FAILED_PRECONDITION, merged.code());
     assertTrue(merged.getMessage().contains("holds a CRDT"), merged::getMessage);
 
     node.onBatchGet =
-        (request, answers) ->
+        (request, observer) ->
             ScriptedNode.succeed(
-                answers,
+                observer,
                 BatchGetResponse.newBuilder().setResult(ScriptedNode.merged(value())).build());
     BatchItem<GetResult> item = client.batchGet(List.of(KEY)).get(0);
     assertEquals(ErrorReason.TYPE_MISMATCH, ((BatchItem.Failure<GetResult>) item).error().reason());
 
     node.onGet =
-        (request, answer) -> ScriptedNode.succeed(answer, ScriptedNode.found("seen", "milk"));
+        (request, observer) -> ScriptedNode.succeed(observer, ScriptedNode.found("seen", "milk"));
     Counter visits = client.counter("default", "visits");
     KindredException put = assertThrows(KindredException.class, visits::value);
     assertEquals(ErrorReason.TYPE_MISMATCH, put.reason());

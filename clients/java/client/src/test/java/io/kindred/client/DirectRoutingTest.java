@@ -23,12 +23,12 @@ class DirectRoutingTest {
   private static final Key LOWER = Key.of("default", "user:2");
 
   private final ScriptedNode seed = new ScriptedNode("seed-" + NAMES.incrementAndGet());
-  private final ScriptedNode home = new ScriptedNode("home-" + NAMES.incrementAndGet());
+  private final ScriptedNode replica = new ScriptedNode("home-" + NAMES.incrementAndGet());
 
   @AfterEach
   void close() {
     seed.close();
-    home.close();
+    replica.close();
   }
 
   private KindredClient client() {
@@ -52,8 +52,8 @@ class DirectRoutingTest {
   }
 
   @Test
-  void sendsAKeyToItsHomeAlsoIfThatIsNoEndpoint() {
-    seed.placement = table(1, seed.name(), home.name());
+  void routesToAReplicaThatIsNotASeed() {
+    seed.placement = table(1, seed.name(), replica.name());
     try (KindredClient client = client()) {
       assertEquals(List.of("n2"), client.locate(UPPER).homes());
       for (int i = 0; i < 5; i++) {
@@ -62,15 +62,15 @@ class DirectRoutingTest {
         client.get(LOWER);
       }
     }
-    assertEquals(5, home.gets.size());
-    assertEquals(5, home.puts.size());
+    assertEquals(5, replica.gets.size());
+    assertEquals(5, replica.puts.size());
     assertEquals(5, seed.gets.size());
     assertEquals(0, seed.puts.size());
-    assertEquals(1, seed.placementsAsked.get());
+    assertEquals(1, seed.placementRequests.get());
   }
 
   @Test
-  void goesOnWhereTheHomeIsNotThere() {
+  void fallsBackWhenTheReplicaIsUnreachable() {
     seed.placement = table(1, seed.name(), "nobody-is-called-this");
     try (KindredClient client = client()) {
       client.locate(UPPER);
@@ -82,30 +82,30 @@ class DirectRoutingTest {
   }
 
   @Test
-  void goesOnWithoutATable() {
+  void worksWithoutAPlacementTable() {
     try (KindredClient client = client()) {
       assertInstanceOf(GetResult.Absent.class, client.get(UPPER));
     }
   }
 
   @Test
-  void asksAgainWhenAReportIsOfAnotherLayout() {
+  void refreshesTheTableWhenTheMapVersionChanges() {
     seed.placement = table(1, seed.name(), seed.name());
     try (KindredClient client = client()) {
       client.locate(UPPER);
-      seed.placement = table(2, home.name(), home.name());
+      seed.placement = table(2, replica.name(), replica.name());
       seed.onGet =
-          (request, answer) ->
+          (request, observer) ->
               ScriptedNode.succeed(
-                  answer,
+                  observer,
                   ScriptedNode.absent("c").toBuilder()
                       .setReport(ReadReport.newBuilder().setTopologyEpoch(2))
                       .build());
       // The table is refreshed at most once per second, so this takes about a second.
-      while (home.gets.isEmpty()) {
+      while (replica.gets.isEmpty()) {
         client.get(UPPER);
       }
-      assertEquals(2, seed.placementsAsked.get());
+      assertEquals(2, seed.placementRequests.get());
       assertTrue(seed.gets.size() > 1);
     }
   }

@@ -25,25 +25,25 @@ class EndpointTest {
     timer.shutdownNow();
   }
 
-  private boolean isNearAfter(long millis) {
-    return endpoint.isNear(System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(millis));
+  private boolean isUsableAfter(long millis) {
+    return endpoint.isUsable(System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(millis));
   }
 
   @Test
-  void oneThatNeverConnectsIsGivenASecond() {
-    assertTrue(isNearAfter(0));
-    assertFalse(isNearAfter(1_000));
+  void aConnectingEndpointIsUsableForOneSecond() {
+    assertTrue(isUsableAfter(0));
+    assertFalse(isUsableAfter(1_000));
     // Each connection attempt eventually fails, and another one starts.
     channel.state = ConnectivityState.TRANSIENT_FAILURE;
-    assertFalse(isNearAfter(0));
+    assertFalse(isUsableAfter(0));
     channel.state = ConnectivityState.CONNECTING;
-    assertFalse(isNearAfter(1_000));
+    assertFalse(isUsableAfter(1_000));
   }
 
   @Test
-  void oneThatIsConnectedStaysNear() {
+  void aConnectedEndpointStaysUsable() {
     channel.state = ConnectivityState.READY;
-    assertTrue(isNearAfter(100_000));
+    assertTrue(isUsableAfter(100_000));
   }
 
   /** A channel whose state the test controls. */

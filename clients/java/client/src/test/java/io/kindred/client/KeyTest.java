@@ -10,7 +10,7 @@ import org.junit.jupiter.api.Test;
 class KeyTest {
 
   @Test
-  void whatStandsBehindTheFirstSlashOfABucketIsAGroup() {
+  void theGroupFollowsTheFirstSlash() {
     Key key = Key.of("b/visits/ann", "k");
     io.kindred.v1.Key message = Requests.key(key);
     assertEquals("b", message.getBucket());
@@ -22,7 +22,7 @@ class KeyTest {
   }
 
   @Test
-  void withoutAGroupTheNameIsThatOfTheBucket() {
+  void aNameWithoutAGroupIsTheBucket() {
     // The server rejects the second name.
     for (String name : List.of("b", "b/")) {
       io.kindred.v1.Key message = Requests.key(Key.of(name, "k"));
@@ -35,10 +35,10 @@ class KeyTest {
   }
 
   @Test
-  void whatAScanGivesNamesTheSameRecord() {
+  void keysRoundTripThroughTheProtocol() {
     for (String place : List.of("b", "b/g", "b/visits/ann")) {
       Key key = Key.of(place, "k");
-      assertEquals(key, Answers.key(Requests.key(key)));
+      assertEquals(key, Responses.key(Requests.key(key)));
     }
   }
 }

@@ -40,7 +40,7 @@ class LockTest {
     node.close();
   }
 
-  private static PutResponse answer(boolean applied, long revision) {
+  private static PutResponse putResponse(boolean applied, long revision) {
     return PutResponse.newBuilder()
         .setApplied(applied)
         .setRevision(revision)
@@ -48,14 +48,15 @@ class LockTest {
         .build();
   }
 
-  private void answerPuts(PutResponse... answers) {
+  private void scriptPuts(PutResponse... responses) {
     AtomicInteger next = new AtomicInteger();
-    node.onPut = (request, answer) -> ScriptedNode.succeed(answer, answers[next.getAndIncrement()]);
+    node.onPut =
+        (request, observer) -> ScriptedNode.succeed(observer, responses[next.getAndIncrement()]);
   }
 
   @Test
-  void aConditionIsSentAsTheBucketWantsIt() {
-    answerPuts(answer(true, 7));
+  void sendsAConditionalWriteAsLinearizable() {
+    scriptPuts(putResponse(true, 7));
     ConditionalResult result = client.when(Condition.revision(6)).put(KEY, Value.of("x"));
     assertTrue(result.applied());
     assertEquals(7, result.revision());
@@ -67,24 +68,24 @@ class LockTest {
   }
 
   @Test
-  void aNoAfterALostAnswerIsFinalForRevisionsAlone() {
+  void aFalseConditionAfterALostResponseIsDefiniteOnlyForRevisions() {
     for (Condition condition : List.of(Condition.absent(), Condition.revision(6))) {
       AtomicInteger sent = new AtomicInteger();
       node.puts.clear();
       node.onPut =
-          (request, answer) -> {
+          (request, observer) -> {
             if (sent.getAndIncrement() == 0) {
-              answer.onError(Status.UNAVAILABLE.asRuntimeException());
+              observer.onError(Status.UNAVAILABLE.asRuntimeException());
             } else {
-              ScriptedNode.succeed(answer, answer(false, 9));
+              ScriptedNode.succeed(observer, putResponse(false, 9));
             }
           };
-      ConditionalResult.NotApplied refused =
+      ConditionalResult.NotApplied rejected =
           assertInstanceOf(
               ConditionalResult.NotApplied.class, client.when(condition).put(KEY, Value.of("x")));
       assertEquals(
           condition instanceof Condition.Revision ? WriteOutcome.NOT_APPLIED : WriteOutcome.UNKNOWN,
-          refused.outcome());
+          rejected.outcome());
       assertEquals(
           List.of(false, true),
           node.puts.stream().map(put -> put.getOptions().getRetry()).toList());
@@ -92,8 +93,8 @@ class LockTest {
   }
 
   @Test
-  void aLockIsWaitedForAndReleasedWithItsContext() {
-    answerPuts(answer(false, 1), answer(false, 1), answer(true, 7));
+  void waitsForALockAndReleasesItWithItsContext() {
+    scriptPuts(putResponse(false, 1), putResponse(false, 1), putResponse(true, 7));
     HeldLock lock = client.lock(KEY).acquire();
     assertTrue(lock.isHeld());
     assertEquals(7, lock.token());
@@ -104,8 +105,8 @@ class LockTest {
   }
 
   @Test
-  void patienceHasAnEnd() {
-    answerPuts(answer(false, 1));
+  void acquireTimesOut() {
+    scriptPuts(putResponse(false, 1));
     KindredLock lock = client.lock(KEY).withPatience(Duration.ZERO);
     KindredException error = assertThrows(KindredException.class, lock::acquire);
     assertEquals(ErrorReason.KEY_EXISTS, error.reason());
@@ -113,15 +114,15 @@ class LockTest {
   }
 
   @Test
-  void aLockIsLostWhenATouchIsRefused() {
-    answerPuts(answer(true, 7));
+  void aLockIsLostWhenATouchIsRejected() {
+    scriptPuts(putResponse(true, 7));
     AtomicInteger touches = new AtomicInteger();
     node.onTouch =
-        (request, answer) -> {
+        (request, observer) -> {
           if (touches.incrementAndGet() < 3) {
-            ScriptedNode.succeed(answer, TouchResponse.newBuilder().setApplied(true).build());
+            ScriptedNode.succeed(observer, TouchResponse.newBuilder().setApplied(true).build());
           } else {
-            answer.onError(
+            observer.onError(
                 ScriptedNode.failure(
                     Status.Code.FAILED_PRECONDITION,
                     ScriptedNode.detail(
@@ -137,9 +138,9 @@ class LockTest {
   }
 
   @Test
-  void aLockIsLostInTimeWhenNobodyAnswers() {
-    answerPuts(answer(true, 7));
-    node.onTouch = (request, answer) -> {};
+  void aLockIsLostOnTimeWhenNoNodeResponds() {
+    scriptPuts(putResponse(true, 7));
+    node.onTouch = (request, observer) -> {};
     long began = System.nanoTime();
     HeldLock lock = client.lock(KEY).withTtl(Duration.ofSeconds(1)).acquire();
     lock.lost().join();

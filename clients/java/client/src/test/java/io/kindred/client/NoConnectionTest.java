@@ -28,7 +28,7 @@ class NoConnectionTest {
   }
 
   @Test
-  void namesTheCauseBelowTheIoException() {
+  void reportsTheCauseOfTheIoException() {
     assertTrue(text(new CertificateExpiredException("NotAfter: x")).contains("has expired"));
     assertTrue(text(new CertificateNotYetValidException("NotBefore: x")).contains("the clocks"));
     assertTrue(text(new IOException("not an SSL/TLS record: 00")).contains("plain text"));
@@ -41,7 +41,7 @@ class NoConnectionTest {
   }
 
   @Test
-  void saysNothingOfWhatItDoesNotKnow() {
+  void ignoresUnrecognizedCauses() {
     assertEquals(Optional.empty(), NoConnection.of(failed(new IOException("reset by peer"))));
     assertEquals(Optional.empty(), NoConnection.of(Status.UNAVAILABLE));
     assertEquals(
@@ -49,7 +49,7 @@ class NoConnectionTest {
   }
 
   @Test
-  void aMistakeSaysMoreThanNodesThatAreDown() {
+  void reportsAMisconfigurationRatherThanDownNodes() {
     Attempts attempts = Attempts.ofRead(new RetryPolicy(2, () -> 0.0), Duration.ofMinutes(1));
     attempts.begin();
     attempts.failed(failure(new CertificateExpiredException("NotAfter: x"), "a:1"));

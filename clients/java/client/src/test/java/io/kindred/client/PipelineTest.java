@@ -59,11 +59,11 @@ class PipelineTest {
 
   PipelineTest() {
     node.onPipeline =
-        answers ->
+        observer ->
             new StreamObserver<>() {
               @Override
               public void onNext(PipelineRequest request) {
-                groups.add(new Group(answers, request.getOperationsList()));
+                groups.add(new Group(observer, request.getOperationsList()));
               }
 
               @Override
@@ -73,7 +73,7 @@ class PipelineTest {
 
               @Override
               public void onCompleted() {
-                answers.onCompleted();
+                observer.onCompleted();
               }
             };
   }
@@ -93,7 +93,7 @@ class PipelineTest {
         .build();
   }
 
-  private static void answer(Group group) {
+  private static void respond(Group group) {
     group
         .operations()
         .forEach(
@@ -103,7 +103,7 @@ class PipelineTest {
   }
 
   @Test
-  void aValueThatMergesByItselfIsNotReadByGet() throws Exception {
+  void getRejectsACrdt() throws Exception {
     try (KindredPipeline pipeline = client.pipeline()) {
       CompletableFuture<GetResult> future = pipeline.get(KEY);
       Group group = groups.take();
@@ -123,7 +123,7 @@ class PipelineTest {
   }
 
   @Test
-  void goesOnWithTheNextToken() throws Exception {
+  void continuesWithARotatedToken() throws Exception {
     AtomicReference<String> token = new AtomicReference<>("first");
     try (KindredClient known =
             KindredClient.builder()
@@ -135,19 +135,19 @@ class PipelineTest {
         KindredPipeline pipeline = known.pipeline()) {
       CompletableFuture<GetResult> early = pipeline.get(KEY);
       Group first = groups.take();
-      refuse(first);
+      reject(first);
       ExecutionException error = assertThrows(ExecutionException.class, early::get);
-      KindredException refused = assertInstanceOf(KindredException.class, error.getCause());
-      assertEquals(Status.Code.UNAUTHENTICATED, refused.code());
+      KindredException rejected = assertInstanceOf(KindredException.class, error.getCause());
+      assertEquals(Status.Code.UNAUTHENTICATED, rejected.code());
 
       CompletableFuture<GetResult> late = pipeline.get(KEY);
       Group second = groups.take();
       assertSame(first.stream(), second.stream());
       token.set("second");
-      refuse(second);
+      reject(second);
       Group third = groups.take();
       assertNotSame(first.stream(), third.stream());
-      answer(third);
+      respond(third);
       assertInstanceOf(GetResult.Found.class, late.get());
     }
     Metadata.Key<String> name = Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
@@ -157,13 +157,13 @@ class PipelineTest {
   }
 
   @Test
-  void outlivesATokenThatCannotBeRenewed() throws Exception {
-    AtomicInteger asked = new AtomicInteger();
+  void survivesAFailedTokenRenewal() throws Exception {
+    AtomicInteger tokenRequests = new AtomicInteger();
     Supplier<String> token =
         () -> {
           // The token is fetched when the stream opens, after the rejection, and for the next
           // stream.
-          if (asked.incrementAndGet() == 2) {
+          if (tokenRequests.incrementAndGet() == 2) {
             throw new IllegalStateException("no response from the identity provider");
           }
           return "token";
@@ -177,16 +177,16 @@ class PipelineTest {
                 .build();
         KindredPipeline pipeline = known.pipeline()) {
       CompletableFuture<GetResult> get = pipeline.get(KEY);
-      refuse(groups.take());
+      reject(groups.take());
       Group second = groups.poll(10, TimeUnit.SECONDS);
       assertNotNull(second);
-      answer(second);
+      respond(second);
       assertInstanceOf(GetResult.Found.class, get.get());
     }
   }
 
-  private static void refuse(Group group) {
-    ItemStatus refusal =
+  private static void reject(Group group) {
+    ItemStatus rejection =
         ItemStatus.newBuilder().setCode(Status.Code.UNAUTHENTICATED.value()).build();
     group
         .operations()
@@ -198,12 +198,12 @@ class PipelineTest {
                             .addResults(
                                 OperationResult.newBuilder()
                                     .setId(operation.getId())
-                                    .setStatus(refusal))
+                                    .setStatus(rejection))
                             .build()));
   }
 
   @Test
-  void answersInAnyOrder() throws Exception {
+  void handlesResponsesInAnyOrder() throws Exception {
     try (KindredPipeline pipeline = client.pipeline()) {
       List<CompletableFuture<GetResult>> futures = new ArrayList<>();
       for (int i = 0; i < 50; i++) {
@@ -216,7 +216,7 @@ class PipelineTest {
         received.add(0, group);
         count += group.operations().size();
       }
-      received.forEach(PipelineTest::answer);
+      received.forEach(PipelineTest::respond);
       for (int i = 0; i < 50; i++) {
         GetResult.Found found = assertInstanceOf(GetResult.Found.class, futures.get(i).get());
         assertEquals("k" + i, found.value().text());
@@ -225,7 +225,7 @@ class PipelineTest {
   }
 
   @Test
-  void waitsWhereTooManyAreInFlight() throws Exception {
+  void blocksAtTheInFlightLimit() throws Exception {
     try (KindredPipeline pipeline = client.pipeline(2)) {
       pipeline.get(KEY);
       pipeline.get(KEY);
@@ -239,15 +239,15 @@ class PipelineTest {
         count += group.operations().size();
       }
       assertFalse(third.isDone());
-      held.forEach(PipelineTest::answer);
-      CompletableFuture<GetResult> answer = third.get();
-      answer(groups.take());
-      assertInstanceOf(GetResult.Found.class, answer.get());
+      held.forEach(PipelineTest::respond);
+      CompletableFuture<GetResult> result = third.get();
+      respond(groups.take());
+      assertInstanceOf(GetResult.Found.class, result.get());
     }
   }
 
   @Test
-  void sendsWhatHasNoAnswerAgainWhenTheStreamBreaks() throws Exception {
+  void retriesPendingOperationsWhenTheStreamBreaks() throws Exception {
     try (KindredPipeline pipeline = client.pipeline()) {
       CompletableFuture<WriteResult> put = pipeline.put(KEY, Value.of("milk"));
       Group first = groups.take();
@@ -285,17 +285,17 @@ class PipelineTest {
   }
 
   @Test
-  void sendsWhatHasNoAnswerAgainWhateverEndsTheStream() throws Exception {
+  void retriesPendingOperationsAfterAnyStreamError() throws Exception {
     try (KindredPipeline pipeline = client.pipeline()) {
       CompletableFuture<GetResult> get = pipeline.get(KEY);
       groups.take().stream().onError(Status.RESOURCE_EXHAUSTED.asRuntimeException());
-      answer(groups.take());
+      respond(groups.take());
       assertInstanceOf(GetResult.Found.class, get.get());
     }
   }
 
   @Test
-  void refusesAnOperationThatNoStreamTakes() throws Exception {
+  void rejectsAnOversizedOperation() throws Exception {
     try (KindredPipeline pipeline = client.pipeline(1)) {
       CompletableFuture<WriteResult> put = pipeline.put(KEY, Value.of("x".repeat((3 << 20) + 1)));
       ExecutionException error = assertThrows(ExecutionException.class, put::get);
@@ -304,13 +304,13 @@ class PipelineTest {
       assertEquals(WriteOutcome.NOT_APPLIED, failure.outcome());
       // The operation has freed its slot and doesn't affect later ones.
       CompletableFuture<GetResult> get = pipeline.get(KEY);
-      answer(groups.take());
+      respond(groups.take());
       assertInstanceOf(GetResult.Found.class, get.get());
     }
   }
 
   @Test
-  void noGroupIsLargerThanAMebibyteUnlessItIsOneOperation() throws Exception {
+  void limitsMultiOperationMessagesToOneMebibyte() throws Exception {
     try (KindredPipeline pipeline = client.pipeline()) {
       String text = "x".repeat(700_000);
       for (int i = 0; i < 20; i++) {
@@ -334,7 +334,7 @@ class PipelineTest {
   }
 
   @Test
-  void anOperationWithoutAnAnswerEndsInTime() throws Exception {
+  void anOperationWithoutAResponseTimesOut() throws Exception {
     try (KindredClient impatient = client(Duration.ofMillis(200));
         KindredPipeline pipeline = impatient.pipeline()) {
       CompletableFuture<WriteResult> put = pipeline.put(KEY, Value.of("milk"));
@@ -348,13 +348,13 @@ class PipelineTest {
   }
 
   @Test
-  void closingWaitsForAnswers() throws Exception {
+  void closeWaitsForResponses() throws Exception {
     KindredPipeline pipeline = client.pipeline();
     CompletableFuture<GetResult> get = pipeline.get(KEY);
     CompletableFuture<Void> closed = CompletableFuture.runAsync(pipeline::close);
     Group group = groups.take();
     assertFalse(closed.isDone());
-    answer(group);
+    respond(group);
     closed.get();
     // Its response has already arrived, so it needs no further message.
     assertNotNull(get.get(5, TimeUnit.SECONDS));
@@ -365,11 +365,11 @@ class PipelineTest {
   void mayBeClosedTwiceBeforeTheServerEndsTheStream() throws Exception {
     CompletableFuture<Void> completed = new CompletableFuture<>();
     node.onPipeline =
-        answers ->
+        observer ->
             new StreamObserver<>() {
               @Override
               public void onNext(PipelineRequest request) {
-                answer(new Group(answers, request.getOperationsList()));
+                respond(new Group(observer, request.getOperationsList()));
               }
 
               @Override
@@ -390,20 +390,20 @@ class PipelineTest {
   }
 
   @Test
-  void anOperationThatTheCallerTimesOutMakesRoom() throws Exception {
+  void anOperationThatTheCallerTimesOutFreesItsSlot() throws Exception {
     try (KindredPipeline pipeline = client.pipeline(1)) {
       CompletableFuture<GetResult> slow = pipeline.get(KEY).orTimeout(20, TimeUnit.MILLISECONDS);
       groups.take();
       CompletableFuture<GetResult> next = pipeline.get(KEY);
       assertInstanceOf(
           TimeoutException.class, assertThrows(ExecutionException.class, slow::get).getCause());
-      answer(groups.take());
+      respond(groups.take());
       assertInstanceOf(GetResult.Found.class, next.get());
     }
   }
 
   @Test
-  void aCancelledOperationMakesRoom() throws Exception {
+  void aCanceledOperationFreesItsSlot() throws Exception {
     try (KindredPipeline pipeline = client.pipeline(1)) {
       pipeline.get(KEY).cancel(true);
       Key other = Key.of("default", "b");
@@ -413,7 +413,7 @@ class PipelineTest {
       boolean alone =
           group.operations().stream()
               .noneMatch(operation -> operation.getGet().getKey().equals(Requests.key(other)));
-      answer(alone ? groups.take() : group);
+      respond(alone ? groups.take() : group);
       assertInstanceOf(GetResult.Found.class, next.get());
     }
   }

@@ -34,7 +34,7 @@ class PlacementTest {
   }
 
   @Test
-  void tokensAndPartitionsAreThoseOfTheSharedVectors() throws IOException {
+  void tokensAndPartitionsMatchTheSharedVectors() throws IOException {
     JsonObject golden = JsonParser.parseString(Files.readString(VECTORS)).getAsJsonObject();
     int bits = Integer.numberOfTrailingZeros(golden.get("partitions").getAsInt());
     List<JsonElement> vectors = golden.getAsJsonArray("vectors").asList();
@@ -52,7 +52,7 @@ class PlacementTest {
   }
 
   @Test
-  void allKeysOfAGroupHaveItsToken() throws IOException {
+  void keysInAGroupShareAToken() throws IOException {
     JsonObject golden = JsonParser.parseString(Files.readString(VECTORS)).getAsJsonObject();
     List<JsonElement> groups = golden.getAsJsonArray("groups").asList();
     assertTrue(groups.size() > 10);
@@ -67,13 +67,13 @@ class PlacementTest {
   }
 
   @Test
-  void homesAreThoseOfTheKeysPartition() {
+  void returnsTheReplicasOfTheKeysPartition() {
     Placement placement = Placement.of(table().build());
     Key upper = Key.of("default", new byte[] {0});
     assertEquals("afb1d32abab98040", placement.locate(upper).tokenHex());
     assertEquals(1, placement.locate(upper).partition());
     assertEquals(List.of("n3", "n1"), placement.locate(upper).homes());
-    assertEquals(List.of("127.0.0.1:3", "127.0.0.1:1"), placement.homeAddresses(upper));
+    assertEquals(List.of("127.0.0.1:3", "127.0.0.1:1"), placement.replicaAddresses(upper));
     Key lower = Key.of("default", "user:2");
     assertEquals(List.of("n1", "n2"), placement.locate(lower).homes());
   }
@@ -84,7 +84,7 @@ class PlacementTest {
   }
 
   @Test
-  void refusesTablesThatDoNotHoldTogether() {
+  void rejectsInconsistentTables() {
     for (GetPlacementResponse.Builder broken :
         List.of(
             table().setHash("md5"),

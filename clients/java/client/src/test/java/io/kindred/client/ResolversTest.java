@@ -59,7 +59,7 @@ class ResolversTest {
   }
 
   @Test
-  void unionTakesDeletionsForEmpty() {
+  void unionTreatsDeletionsAsEmpty() {
     assertEquals(
         Optional.of("a,b,c"),
         resolve(UNION, version(1, 1, "b,a"), version(2, 2, null), version(3, 3, "c,b")));

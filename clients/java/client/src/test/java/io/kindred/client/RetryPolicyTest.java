@@ -76,7 +76,7 @@ class RetryPolicyTest {
   }
 
   @Test
-  void sendsAWriteWithoutRequestIdAgainOnlyIfItNeverLeft() {
+  void retriesAWriteWithoutARequestIdOnlyIfItWasNeverSent() {
     AttemptFailure sent = failure(Status.Code.UNAVAILABLE, true, true);
     AttemptFailure unsent = failure(Status.Code.UNAVAILABLE, false, true);
     assertTrue(policy.nextAttempt(sent, false, 1, LONG).isEmpty());
@@ -84,7 +84,7 @@ class RetryPolicyTest {
   }
 
   @Test
-  void waitsTwiceAsLongEachTimeUpToASecond() {
+  void doublesTheBackoffUpToOneSecond() {
     AttemptFailure failure = failure(Status.Code.UNAVAILABLE, true, true);
     List<Long> waits =
         List.of(1, 2, 3, 4, 5, 6, 7, 8, 9).stream()
@@ -94,14 +94,14 @@ class RetryPolicyTest {
   }
 
   @Test
-  void jitterIsFull() {
+  void usesFullJitter() {
     RetryPolicy impatient = new RetryPolicy(10, () -> 0.0);
     AttemptFailure failure = failure(Status.Code.UNAVAILABLE, true, true);
     assertEquals(Optional.of(Duration.ZERO), impatient.nextAttempt(failure, true, 5, LONG));
   }
 
   @Test
-  void waitsAtLeastAsLongAsTheServerAsks() {
+  void honorsTheServersRetryDelay() {
     RetryPolicy impatient = new RetryPolicy(10, () -> 0.0);
     AttemptFailure failure =
         failure(ErrorReason.NODE_OVERLOADED, true, Optional.of(Duration.ofMillis(300)));

@@ -90,11 +90,11 @@ class ScanAndWatchTest {
   @Test
   void aStreamReopensWhenItsTokenExpires() {
     node.onScan =
-        (request, answers) -> {
+        (request, observer) -> {
           if (node.scans.size() < 3) {
-            answers.onNext(page("a", "next", false));
+            observer.onNext(page("a", "next", false));
           }
-          answers.onError(
+          observer.onError(
               failure(
                   Status.Code.UNAUTHENTICATED, io.kindred.v1.ErrorReason.ERROR_REASON_UNSPECIFIED));
         };
@@ -104,16 +104,16 @@ class ScanAndWatchTest {
   }
 
   @Test
-  void aScanGoesOnBehindWhatHasCome() {
+  void aScanResumesAfterTheLastMessage() {
     node.onScan =
-        (request, answers) -> {
+        (request, observer) -> {
           if (node.scans.size() == 1) {
-            answers.onNext(page("ab", "behind b", false));
-            answers.onError(DRAINING);
+            observer.onNext(page("ab", "behind b", false));
+            observer.onError(DRAINING);
           } else {
-            answers.onNext(page("", "further", false));
-            answers.onNext(page("c", "behind c", true));
-            answers.onCompleted();
+            observer.onNext(page("", "further", false));
+            observer.onNext(page("c", "behind c", true));
+            observer.onCompleted();
           }
         };
     Scan<Key> scan = client.scan(KeyRange.prefix("b", "x")).withLimit(10);
@@ -128,16 +128,16 @@ class ScanAndWatchTest {
   }
 
   @Test
-  void afterAnErrorALoopCanGoOnBehindWhatHasCome() {
+  void aLoopCanResumeAfterAnError() {
     node.onScan =
-        (request, answers) -> {
+        (request, observer) -> {
           if (node.scans.size() == 1) {
-            answers.onNext(page("ab", "behind b", false));
-            answers.onError(
+            observer.onNext(page("ab", "behind b", false));
+            observer.onError(
                 failure(
                     Status.Code.NOT_FOUND, io.kindred.v1.ErrorReason.ERROR_REASON_BUCKET_UNKNOWN));
           } else {
-            ScriptedNode.succeed(answers, page("c", "behind c", true));
+            ScriptedNode.succeed(observer, page("c", "behind c", true));
           }
         };
     Iterator<Key> keys = client.scan(ALL).withLimit(10).iterator();
@@ -149,13 +149,13 @@ class ScanAndWatchTest {
   }
 
   @Test
-  void leavingAScanEndsItsCallAndLeavesNothingOut() throws InterruptedException {
+  void exitingAScanCancelsItsCallAndSkipsNoKeys() throws InterruptedException {
     CountDownLatch ended = new CountDownLatch(1);
     node.onScan =
-        (request, answers) -> {
-          ((ServerCallStreamObserver<ScanResponse>) answers).setOnCancelHandler(ended::countDown);
-          answers.onNext(page("ab", "behind b", false));
-          answers.onNext(page("cd", "behind d", false));
+        (request, observer) -> {
+          ((ServerCallStreamObserver<ScanResponse>) observer).setOnCancelHandler(ended::countDown);
+          observer.onNext(page("ab", "behind b", false));
+          observer.onNext(page("cd", "behind d", false));
         };
     try (Scan<Key> scan = client.scan(ALL)) {
       for (Key key : scan) {
@@ -172,7 +172,7 @@ class ScanAndWatchTest {
   @Test
   void aScanEndsAtItsLimit() {
     node.onScan =
-        (request, answers) -> ScriptedNode.succeed(answers, page("ab", "behind b", false));
+        (request, observer) -> ScriptedNode.succeed(observer, page("ab", "behind b", false));
     Scan<Key> scan = client.scan(ALL).withLimit(2);
     assertEquals("ab", texts(scan));
     assertFalse(scan.isDone());
@@ -181,17 +181,17 @@ class ScanAndWatchTest {
   }
 
   @Test
-  void aScanFailsAtOnceOrWhenTimeIsOver() {
+  void aScanFailsImmediatelyOrAtTheTimeout() {
     node.onScan =
-        (request, answers) ->
-            answers.onError(
+        (request, observer) ->
+            observer.onError(
                 failure(
                     Status.Code.NOT_FOUND, io.kindred.v1.ErrorReason.ERROR_REASON_BUCKET_UNKNOWN));
     KindredException unknown = assertThrows(KindredException.class, () -> texts(client.scan(ALL)));
     assertEquals(ErrorReason.BUCKET_UNKNOWN, unknown.reason());
     assertEquals(1, unknown.attempts());
     assertEquals(WriteOutcome.NONE, unknown.outcome());
-    node.onScan = (request, answers) -> answers.onError(DRAINING);
+    node.onScan = (request, observer) -> observer.onError(DRAINING);
     try (KindredClient hasty = client(Duration.ofMillis(300))) {
       KindredException late = assertThrows(KindredException.class, () -> hasty.scan(ALL).count());
       assertEquals(ErrorReason.NODE_DRAINING, late.reason());
@@ -200,9 +200,9 @@ class ScanAndWatchTest {
   }
 
   @Test
-  void countsAndTellsWhatKeysHold() {
+  void countsKeysAndReturnsTheirValues() {
     node.onScan =
-        (request, answers) -> {
+        (request, observer) -> {
           ScanResponse.Builder page = page("ab", "end", true).toBuilder();
           if (request.getContent() == ScanRequest.Content.CONTENT_COUNT) {
             page.clearRows();
@@ -211,7 +211,7 @@ class ScanAndWatchTest {
             page.getRowsBuilder(0).setResult(ScriptedNode.merged(counter));
             page.getRowsBuilder(1).setResult(ScriptedNode.found("c", "x"));
           }
-          ScriptedNode.succeed(answers, page.build());
+          ScriptedNode.succeed(observer, page.build());
         };
     assertEquals(7, client.scan(ALL).count());
     List<KeyState> states = new ArrayList<>();
@@ -222,22 +222,22 @@ class ScanAndWatchTest {
   }
 
   @Test
-  void aWatchTellsWhatHappensAndGoesOn() {
+  void aWatchDeliversEventsAndResumes() {
     WatchResponse.Builder change =
         WatchResponse.newBuilder()
             .addChanges(
                 KeyChange.newBuilder().setKey(key('a')).setState(ScriptedNode.absent("context")));
     node.onWatch =
-        (request, answers) -> {
-          WatchResponse.Builder told = WatchResponse.newBuilder();
+        (request, observer) -> {
+          WatchResponse.Builder events = WatchResponse.newBuilder();
           if (node.watches.size() == 1) {
-            answers.onNext(told.setResumeToken(ScriptedNode.bytes("begun")).build());
-            answers.onNext(
-                told.setSynced(true).setResumeToken(ScriptedNode.bytes("in step")).build());
-            answers.onError(DRAINING);
+            observer.onNext(events.setResumeToken(ScriptedNode.bytes("begun")).build());
+            observer.onNext(
+                events.setSynced(true).setResumeToken(ScriptedNode.bytes("in step")).build());
+            observer.onError(DRAINING);
             return;
           }
-          answers.onNext(
+          observer.onNext(
               change
                   .clone()
                   .setGap(true)
@@ -245,7 +245,7 @@ class ScanAndWatchTest {
                   .setCompleteUntil(Timestamp.newBuilder().setSeconds(1))
                   .setResumeToken(ScriptedNode.bytes("3"))
                   .build());
-          answers.onNext(change.clone().setResumeToken(ScriptedNode.bytes("4")).build());
+          observer.onNext(change.clone().setResumeToken(ScriptedNode.bytes("4")).build());
         };
     List<String> kinds = new ArrayList<>();
     try (Watch watch = client.watch(Key.of("b", "a")).includingCurrent().withoutData()) {
@@ -267,15 +267,15 @@ class ScanAndWatchTest {
   @Test
   void aWatchEndsWhenItIsClosedInterruptedOrLosesItsClient() {
     node.onWatch =
-        (request, answers) -> answers.onNext(WatchResponse.newBuilder().setSynced(true).build());
+        (request, observer) -> observer.onNext(WatchResponse.newBuilder().setSynced(true).build());
     Watch watch = client.watch(ALL);
-    AtomicInteger told = new AtomicInteger();
+    AtomicInteger events = new AtomicInteger();
     watch.forEach(
         event -> {
-          told.incrementAndGet();
+          events.incrementAndGet();
           new Thread(watch::close).start();
         });
-    assertEquals(1, told.get());
+    assertEquals(1, events.get());
     KindredException interrupted =
         assertThrows(
             KindredException.class,

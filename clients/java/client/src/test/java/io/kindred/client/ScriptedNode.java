@@ -61,9 +61,9 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
   final List<Metadata> headers = new CopyOnWriteArrayList<>();
 
   volatile BiConsumer<GetRequest, StreamObserver<GetResponse>> onGet =
-      (request, answer) -> succeed(answer, absent("nothing"));
+      (request, observer) -> succeed(observer, absent("nothing"));
   volatile BiConsumer<PutRequest, StreamObserver<PutResponse>> onPut =
-      (request, answer) -> succeed(answer, PutResponse.newBuilder().setVersionsHeld(1).build());
+      (request, observer) -> succeed(observer, PutResponse.newBuilder().setVersionsHeld(1).build());
   volatile BiConsumer<TouchRequest, StreamObserver<TouchResponse>> onTouch;
   volatile BiConsumer<UpdateRequest, StreamObserver<UpdateResponse>> onUpdate;
   volatile BiConsumer<BatchGetRequest, StreamObserver<BatchGetResponse>> onBatchGet;
@@ -75,7 +75,7 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
   /** The placement table to serve, or null for none. */
   volatile GetPlacementResponse placement;
 
-  final AtomicInteger placementsAsked = new AtomicInteger();
+  final AtomicInteger placementRequests = new AtomicInteger();
 
   private final String name;
   private final Server server;
@@ -101,55 +101,55 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
   }
 
   @Override
-  public void get(GetRequest request, StreamObserver<GetResponse> answer) {
+  public void get(GetRequest request, StreamObserver<GetResponse> observer) {
     gets.add(request);
-    onGet.accept(request, answer);
+    onGet.accept(request, observer);
   }
 
   @Override
-  public void put(PutRequest request, StreamObserver<PutResponse> answer) {
+  public void put(PutRequest request, StreamObserver<PutResponse> observer) {
     puts.add(request);
-    onPut.accept(request, answer);
+    onPut.accept(request, observer);
   }
 
   @Override
-  public void delete(DeleteRequest request, StreamObserver<DeleteResponse> answer) {
+  public void delete(DeleteRequest request, StreamObserver<DeleteResponse> observer) {
     deletes.add(request);
-    succeed(answer, DeleteResponse.newBuilder().setVersionsHeld(1).build());
+    succeed(observer, DeleteResponse.newBuilder().setVersionsHeld(1).build());
   }
 
   @Override
-  public void touch(TouchRequest request, StreamObserver<TouchResponse> answer) {
-    onTouch.accept(request, answer);
+  public void touch(TouchRequest request, StreamObserver<TouchResponse> observer) {
+    onTouch.accept(request, observer);
   }
 
   @Override
-  public void update(UpdateRequest request, StreamObserver<UpdateResponse> answer) {
+  public void update(UpdateRequest request, StreamObserver<UpdateResponse> observer) {
     updates.add(request);
-    onUpdate.accept(request, answer);
+    onUpdate.accept(request, observer);
   }
 
   @Override
-  public void batchGet(BatchGetRequest request, StreamObserver<BatchGetResponse> answers) {
+  public void batchGet(BatchGetRequest request, StreamObserver<BatchGetResponse> observer) {
     batchGets.add(request);
-    onBatchGet.accept(request, answers);
+    onBatchGet.accept(request, observer);
   }
 
   @Override
-  public void batchWrite(BatchWriteRequest request, StreamObserver<BatchWriteResponse> answers) {
+  public void batchWrite(BatchWriteRequest request, StreamObserver<BatchWriteResponse> observer) {
     batchWrites.add(request);
-    onBatchWrite.accept(request, answers);
+    onBatchWrite.accept(request, observer);
   }
 
   @Override
-  public void scan(ScanRequest request, StreamObserver<ScanResponse> answers) {
+  public void scan(ScanRequest request, StreamObserver<ScanResponse> observer) {
     scans.add(request);
-    onScan.accept(request, answers);
+    onScan.accept(request, observer);
   }
 
   @Override
-  public StreamObserver<PipelineRequest> pipeline(StreamObserver<PipelineResponse> answers) {
-    return onPipeline.apply(answers);
+  public StreamObserver<PipelineRequest> pipeline(StreamObserver<PipelineResponse> observer) {
+    return onPipeline.apply(observer);
   }
 
   @Override
@@ -157,9 +157,9 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
     server.shutdownNow();
   }
 
-  static <T> void succeed(StreamObserver<T> answer, T message) {
-    answer.onNext(message);
-    answer.onCompleted();
+  static <T> void succeed(StreamObserver<T> observer, T message) {
+    observer.onNext(message);
+    observer.onCompleted();
   }
 
   static GetResponse absent(String context) {
@@ -185,14 +185,14 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
   }
 
   static GetResponse conflict(String context, String... texts) {
-    GetResponse.Builder answer =
+    GetResponse.Builder response =
         GetResponse.newBuilder()
             .setState(GetResponse.State.STATE_CONFLICT)
             .setContext(bytes(context));
     for (String text : texts) {
-      answer.addVersions(version(text));
+      response.addVersions(version(text));
     }
-    return answer.build();
+    return response.build();
   }
 
   static PutResponse stored(String context, int versionsHeld) {
@@ -229,21 +229,21 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
   private final class Topology extends TopologyServiceImplBase {
     @Override
     public void getPlacement(
-        GetPlacementRequest request, StreamObserver<GetPlacementResponse> answer) {
-      placementsAsked.incrementAndGet();
+        GetPlacementRequest request, StreamObserver<GetPlacementResponse> observer) {
+      placementRequests.incrementAndGet();
       if (placement == null) {
-        answer.onError(io.grpc.Status.UNIMPLEMENTED.asRuntimeException());
+        observer.onError(io.grpc.Status.UNIMPLEMENTED.asRuntimeException());
       } else {
-        succeed(answer, placement);
+        succeed(observer, placement);
       }
     }
   }
 
   private final class Watches extends WatchServiceImplBase {
     @Override
-    public void watch(WatchRequest request, StreamObserver<WatchResponse> answers) {
+    public void watch(WatchRequest request, StreamObserver<WatchResponse> observer) {
       watches.add(request);
-      onWatch.accept(request, answers);
+      onWatch.accept(request, observer);
     }
   }
 

@@ -39,11 +39,11 @@ class SessionTest {
 
   SessionTest() {
     node.onPut =
-        (request, answer) ->
-            ScriptedNode.succeed(answer, ScriptedNode.stored("put" + node.puts.size(), 1));
+        (request, observer) ->
+            ScriptedNode.succeed(observer, ScriptedNode.stored("put" + node.puts.size(), 1));
     node.onGet =
-        (request, answer) ->
-            ScriptedNode.succeed(answer, ScriptedNode.found("get" + node.gets.size(), "x"));
+        (request, observer) ->
+            ScriptedNode.succeed(observer, ScriptedNode.found("get" + node.gets.size(), "x"));
   }
 
   @AfterEach
@@ -61,7 +61,7 @@ class SessionTest {
   }
 
   @Test
-  void readsAtLeastWhatItWroteAndWritesOverWhatItRead() {
+  void readsItsWritesAndReplacesTheVersionsItRead() {
     KindredSession session = client.session();
     session.get(KEY);
     session.put(KEY, Value.of("1"));
@@ -81,7 +81,7 @@ class SessionTest {
   }
 
   @Test
-  void keysHaveNothingToDoWithEachOther() {
+  void keysAreIndependent() {
     KindredSession session = client.session();
     session.put(KEY, Value.of("1"));
     session.get(OTHER);
@@ -89,7 +89,7 @@ class SessionTest {
   }
 
   @Test
-  void updatesReadAtLeastWhatTheSessionKnows() {
+  void updatesUseTheSessionsMinimumContext() {
     KindredSession session = client.session();
     session.put(KEY, Value.of("1"));
     session.update(KEY, current -> Update.put(Value.of("2")));
@@ -100,7 +100,7 @@ class SessionTest {
   }
 
   @Test
-  void forgetsTheKeysUsedLeastRecently() {
+  void evictsTheLeastRecentlyUsedKeys() {
     KindredSession session = client.session(1);
     session.put(KEY, Value.of("1"));
     session.put(OTHER, Value.of("1"));
@@ -111,7 +111,7 @@ class SessionTest {
   }
 
   @Test
-  void refusesACausalityOfTheCallers() {
+  void rejectsAnExplicitCausality() {
     KindredSession session = client.session();
     assertThrows(
         IllegalArgumentException.class,
@@ -119,9 +119,10 @@ class SessionTest {
   }
 
   @Test
-  void operationsOnAKeyFollowOneAnother() throws Exception {
+  void operationsOnAKeyRunInOrder() throws Exception {
     BlockingQueue<StreamObserver<PutResponse>> waiting = new LinkedBlockingQueue<>();
-    node.onPut = (PutRequest request, StreamObserver<PutResponse> answer) -> waiting.add(answer);
+    node.onPut =
+        (PutRequest request, StreamObserver<PutResponse> observer) -> waiting.add(observer);
     KindredAsyncSession session = client.async().session();
     CompletableFuture<WriteResult> one = session.put(KEY, Value.of("1"));
     CompletableFuture<WriteResult> two = session.put(KEY, Value.of("2"));
@@ -144,12 +145,13 @@ class SessionTest {
   }
 
   @Test
-  void whoGivesUpDoesNotWaitForTheirTurn() throws Exception {
+  void aCanceledOperationDoesNotWaitInTheQueue() throws Exception {
     BlockingQueue<StreamObserver<PutResponse>> waiting = new LinkedBlockingQueue<>();
-    node.onPut = (PutRequest request, StreamObserver<PutResponse> answer) -> waiting.add(answer);
+    node.onPut =
+        (PutRequest request, StreamObserver<PutResponse> observer) -> waiting.add(observer);
     KindredAsyncSession session = client.async().session();
     CompletableFuture<WriteResult> first = session.put(KEY, Value.of("1"));
-    StreamObserver<PutResponse> answer = waiting.take();
+    StreamObserver<PutResponse> observer = waiting.take();
     Context.CancellableContext cancelled = Context.current().withCancellation();
     Context.CancellableContext late =
         Context.current()
@@ -161,7 +163,7 @@ class SessionTest {
     assertNotApplied(Status.Code.CANCELLED, second);
     assertNotApplied(Status.Code.DEADLINE_EXCEEDED, third);
     assertFalse(first.isDone());
-    ScriptedNode.succeed(answer, ScriptedNode.stored("one", 1));
+    ScriptedNode.succeed(observer, ScriptedNode.stored("one", 1));
     last.get();
     // It waited for the first operation, which only the node has seen.
     assertEquals("one", minContext(0));
@@ -179,11 +181,12 @@ class SessionTest {
 
   @Test
   void remembersAWriteThatEndedInAConflict() {
-    node.onPut = (request, answer) -> ScriptedNode.succeed(answer, ScriptedNode.stored("mine", 2));
+    node.onPut =
+        (request, observer) -> ScriptedNode.succeed(observer, ScriptedNode.stored("mine", 2));
     node.onGet =
-        (request, answer) ->
+        (request, observer) ->
             ScriptedNode.succeed(
-                answer,
+                observer,
                 node.gets.size() == 1
                     ? ScriptedNode.absent("before")
                     : ScriptedNode.conflict("both", "1", "2"));
@@ -204,8 +207,9 @@ class SessionTest {
   }
 
   @Test
-  void aFailureDoesNotStopTheNext() {
-    node.onPut = (request, answer) -> answer.onError(Status.PERMISSION_DENIED.asRuntimeException());
+  void aFailureDoesNotBlockTheNextOperation() {
+    node.onPut =
+        (request, observer) -> observer.onError(Status.PERMISSION_DENIED.asRuntimeException());
     KindredSession session = client.session();
     assertThrows(KindredException.class, () -> session.put(KEY, Value.of("1")));
     session.get(KEY);

@@ -48,23 +48,23 @@ class UpdateTest {
   }
 
   /** Scripts the responses to successive reads. The last one repeats. */
-  private void reads(GetResponse... answers) {
-    Deque<GetResponse> left = new ArrayDeque<>(List.of(answers));
+  private void reads(GetResponse... responses) {
+    Deque<GetResponse> left = new ArrayDeque<>(List.of(responses));
     node.onGet =
-        (request, answer) ->
-            ScriptedNode.succeed(answer, left.size() > 1 ? left.poll() : left.peek());
+        (request, observer) ->
+            ScriptedNode.succeed(observer, left.size() > 1 ? left.poll() : left.peek());
   }
 
   /** Scripts the results or errors of successive puts. The last one repeats. */
-  private void writes(Object... answers) {
-    Deque<Object> left = new ArrayDeque<>(List.of(answers));
+  private void writes(Object... responses) {
+    Deque<Object> left = new ArrayDeque<>(List.of(responses));
     node.onPut =
-        (request, answer) -> {
+        (request, observer) -> {
           Object next = left.size() > 1 ? left.poll() : left.peek();
           if (next instanceof PutResponse result) {
-            ScriptedNode.succeed(answer, result);
+            ScriptedNode.succeed(observer, result);
           } else {
-            answer.onError((RuntimeException) next);
+            observer.onError((RuntimeException) next);
           }
         };
   }
@@ -110,7 +110,7 @@ class UpdateTest {
   }
 
   @Test
-  void withoutAResolverAConflictIsTheCallers() {
+  void throwsOnAConflictWithoutAResolver() {
     reads(ScriptedNode.conflict("c1", "eggs", "bread"));
     ConflictException error =
         assertThrows(
@@ -124,7 +124,7 @@ class UpdateTest {
   }
 
   @Test
-  void beginsAgainAfterALostRace() {
+  void retriesAfterALostRace() {
     reads(ScriptedNode.found("c1", "milk"), ScriptedNode.found("c2", "milk,salt"));
     writes(tooManySiblings(), ScriptedNode.stored("c3", 1));
     client.update(KEY, current -> add(current, "eggs"));
@@ -139,7 +139,7 @@ class UpdateTest {
   }
 
   @Test
-  void givesUpAfterSoManyLostRaces() {
+  void givesUpAtTheAttemptLimit() {
     reads(ScriptedNode.found("c1", "milk"));
     writes(
         ScriptedNode.failure(
@@ -178,7 +178,7 @@ class UpdateTest {
   }
 
   @Test
-  void leavesTheRestToAWriterThatHasSeenItsVersion() {
+  void finishesOnceAnotherWriterHasSeenItsVersion() {
     io.kindred.v1.Dot ours = io.kindred.v1.Dot.newBuilder().setReplica(7).setCounter(4).build();
     GetResponse.Builder merged = ScriptedNode.conflict("c3", "milk,eggs,tea", "salt").toBuilder();
     merged
@@ -210,7 +210,7 @@ class UpdateTest {
   }
 
   @Test
-  void aWriteThatKeepsRacingIsAppliedAllTheSame() {
+  void aWriteThatKeepsRacingIsStillApplied() {
     reads(ScriptedNode.found("c1", "milk"), ScriptedNode.conflict("c3", "milk,eggs", "salt"));
     writes(ScriptedNode.stored("c2", 2));
     ConflictException error =
@@ -227,7 +227,7 @@ class UpdateTest {
   }
 
   @Test
-  void aResolverThatFailsAfterTheWriteDoesNotHideIt() {
+  void reportsTheWriteAsAppliedIfTheResolverThenFails() {
     reads(ScriptedNode.found("c1", "milk"), ScriptedNode.conflict("c3", "milk,eggs", "salt"));
     writes(ScriptedNode.stored("c2", 2));
     IllegalStateException thrown = new IllegalStateException("no");
@@ -263,7 +263,7 @@ class UpdateTest {
   }
 
   @Test
-  void refusesReadsThatHideWhatTheWriteSupersedes() {
+  void rejectsReadOptionsThatHideVersionsOrData() {
     for (ReadOptions.Builder read :
         List.of(
             ReadOptions.builder().onConflict(ConflictMode.PICK_LATEST),
@@ -274,7 +274,7 @@ class UpdateTest {
   }
 
   @Test
-  void withoutAResolverARacedWriteSaysSo() {
+  void reportsSiblingsWhenThereIsNoResolver() {
     reads(ScriptedNode.found("c1", "milk"));
     writes(ScriptedNode.stored("c2", 2));
     UpdateResult result = client.update(Key.of("default", "ann"), current -> add(current, "eggs"));
@@ -308,7 +308,7 @@ class UpdateTest {
   }
 
   @Test
-  void deleteDeletesWhatWasRead() {
+  void deleteUsesTheContextOfTheRead() {
     reads(ScriptedNode.found("c1", "milk"));
     UpdateResult result = client.update(KEY, current -> Update.delete());
     assertEquals(Optional.empty(), result.value());
@@ -316,7 +316,7 @@ class UpdateTest {
   }
 
   @Test
-  void whatTheStepThrowsComesOut() {
+  void propagatesExceptionsFromTheStep() {
     reads(ScriptedNode.found("c1", "milk"));
     IllegalStateException thrown = new IllegalStateException("no");
     assertSame(

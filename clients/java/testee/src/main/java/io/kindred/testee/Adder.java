@@ -32,7 +32,7 @@ final class Adder {
   void begin(int inProgress) {
     adding.bulkRegister(inProgress);
     for (int i = 0; i < inProgress; i++) {
-      addInTurn();
+      addNext();
     }
   }
 
@@ -46,7 +46,7 @@ final class Adder {
     return json;
   }
 
-  private void addInTurn() {
+  private void addNext() {
     if (over) {
       adding.arriveAndDeregister();
       return;
@@ -56,7 +56,7 @@ final class Adder {
         .whenComplete(
             (value, error) -> {
               count(error);
-              addInTurn();
+              addNext();
             });
   }
 

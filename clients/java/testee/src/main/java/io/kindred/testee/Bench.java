@@ -38,7 +38,7 @@ public final class Bench {
   private static final int KEYS = 10_000;
 
   /** A generous timeout, so that a busy machine doesn't cause failures. */
-  private static final Duration PATIENCE = Duration.ofSeconds(60);
+  private static final Duration TIMEOUT = Duration.ofSeconds(60);
 
   private static final byte[] VALUE = new byte[100];
 
@@ -79,7 +79,7 @@ public final class Bench {
     List<KeyValueServiceGrpc.KeyValueServiceStub> stubs =
         channels.stream().map(KeyValueServiceGrpc::newStub).toList();
     try (KindredAsyncClient client =
-            KindredClient.builder().endpoints(endpoints).timeout(PATIENCE).buildAsync();
+            KindredClient.builder().endpoints(endpoints).timeout(TIMEOUT).buildAsync();
         KindredPipeline pipeline = client.pipeline()) {
       fill(pipeline);
       List<Series> all =
@@ -117,9 +117,9 @@ public final class Bench {
   private static CompletableFuture<GetResponse> stubGet(
       KeyValueServiceGrpc.KeyValueServiceStub stub) {
     GetRequest request = GetRequest.newBuilder().setKey(message(key())).build();
-    Answer<GetResponse> answer = new Answer<>();
-    stub.withDeadlineAfter(PATIENCE.toSeconds(), TimeUnit.SECONDS).get(request, answer);
-    return answer.future;
+    ResponseFuture<GetResponse> response = new ResponseFuture<>();
+    stub.withDeadlineAfter(TIMEOUT.toSeconds(), TimeUnit.SECONDS).get(request, response);
+    return response.future;
   }
 
   private static CompletableFuture<PutResponse> stubPut(
@@ -133,9 +133,9 @@ public final class Bench {
             .setOptions(
                 io.kindred.v1.WriteOptions.newBuilder().setRequestId(ByteString.copyFrom(id)))
             .build();
-    Answer<PutResponse> answer = new Answer<>();
-    stub.withDeadlineAfter(PATIENCE.toSeconds(), TimeUnit.SECONDS).put(request, answer);
-    return answer.future;
+    ResponseFuture<PutResponse> response = new ResponseFuture<>();
+    stub.withDeadlineAfter(TIMEOUT.toSeconds(), TimeUnit.SECONDS).put(request, response);
+    return response.future;
   }
 
   private static io.kindred.v1.Key message(Key key) {
@@ -181,7 +181,7 @@ public final class Bench {
         operation
             .get()
             .whenComplete(
-                (answer, error) -> {
+                (response, error) -> {
                   if (counts) {
                     (error == null ? done : failed).increment();
                   }
@@ -200,12 +200,12 @@ public final class Bench {
     }
   }
 
-  private static final class Answer<T> implements StreamObserver<T> {
+  private static final class ResponseFuture<T> implements StreamObserver<T> {
     private final CompletableFuture<T> future = new CompletableFuture<>();
 
     @Override
-    public void onNext(T answer) {
-      future.complete(answer);
+    public void onNext(T response) {
+      future.complete(response);
     }
 
     @Override

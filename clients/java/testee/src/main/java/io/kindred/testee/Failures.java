@@ -44,7 +44,7 @@ final class Failures {
   }
 
   /** Converts an error from the client's own argument validation. */
-  static JsonObject refused(IllegalArgumentException error) {
+  static JsonObject rejected(IllegalArgumentException error) {
     JsonObject json = plain("INVALID_ARGUMENT", error.getMessage());
     json.addProperty("outcome", "NOT_APPLIED");
     json.addProperty("safeToRetry", true);

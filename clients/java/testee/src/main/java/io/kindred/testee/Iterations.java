@@ -39,11 +39,11 @@ final class Iterations {
           given.add(json.apply(items.next()));
         }
       }
-      JsonObject answer = new JsonObject();
-      answer.add("items", given.deepCopy());
-      answer.addProperty("isDone", isDone);
-      answer.addProperty("resumeToken", resumeToken.get());
-      return answer;
+      JsonObject response = new JsonObject();
+      response.add("items", given.deepCopy());
+      response.addProperty("isDone", isDone);
+      response.addProperty("resumeToken", resumeToken.get());
+      return response;
     }
   }
 

@@ -47,13 +47,13 @@ final class Results {
       json.addProperty("applied", true);
       return json;
     }
-    ConditionalResult.NotApplied refused = (ConditionalResult.NotApplied) result;
+    ConditionalResult.NotApplied rejected = (ConditionalResult.NotApplied) result;
     JsonObject json = new JsonObject();
     json.addProperty("applied", false);
-    json.addProperty("outcome", refused.outcome().name());
-    json.add("revision", Json.number(refused.revision()));
-    context(json, refused.context());
-    refused.current().ifPresent(current -> json.add("current", get(current)));
+    json.addProperty("outcome", rejected.outcome().name());
+    json.add("revision", Json.number(rejected.revision()));
+    context(json, rejected.context());
+    rejected.current().ifPresent(current -> json.add("current", get(current)));
     return json;
   }
 

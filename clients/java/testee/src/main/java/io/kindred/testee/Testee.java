@@ -72,12 +72,12 @@ public final class Testee {
       request = JsonParser.parseString(line).getAsJsonObject();
       id = request.get("id").getAsLong();
     } catch (JsonParseException | IllegalStateException | NullPointerException e) {
-      answer(id, "error", Failures.malformed("invalid request: " + e.getMessage()));
+      respond(id, "error", Failures.malformed("invalid request: " + e.getMessage()));
       return;
     }
     if ("cancel".equals(Json.text(request, "op"))) {
       cancel(request.get("of").getAsLong());
-      answer(id, "ok", new JsonObject());
+      respond(id, "ok", new JsonObject());
       return;
     }
     if (IN_ORDER.contains(Json.text(request, "op"))) {
@@ -103,25 +103,25 @@ public final class Testee {
 
   private void serve(long id, JsonObject request) {
     try {
-      answer(id, "ok", operations.run(request));
+      respond(id, "ok", operations.run(request));
     } catch (KindredException e) {
-      answer(id, "error", Failures.error(e));
+      respond(id, "error", Failures.error(e));
     } catch (IllegalArgumentException e) {
       // The client rejected an invalid argument before sending anything.
-      answer(id, "error", Failures.refused(e));
+      respond(id, "error", Failures.rejected(e));
     } catch (UnsupportedOperationException | IllegalStateException | NullPointerException e) {
       e.printStackTrace();
-      answer(id, "error", Failures.malformed(String.valueOf(e.getMessage())));
+      respond(id, "error", Failures.malformed(String.valueOf(e.getMessage())));
     } finally {
       running.remove(id);
     }
   }
 
-  private void answer(long id, String kind, JsonElement content) {
-    JsonObject answer = new JsonObject();
-    answer.addProperty("id", id);
-    answer.add(kind, content);
-    String line = gson.toJson(answer);
+  private void respond(long id, String kind, JsonElement content) {
+    JsonObject response = new JsonObject();
+    response.addProperty("id", id);
+    response.add(kind, content);
+    String line = gson.toJson(response);
     synchronized (out) {
       out.println(line);
       out.flush();

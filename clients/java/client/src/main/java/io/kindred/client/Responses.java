@@ -21,21 +21,21 @@ import java.util.Optional;
 import java.util.OptionalLong;
 
 /** Converts response messages to the immutable values of the public API. */
-final class Answers {
+final class Responses {
 
-  private Answers() {}
+  private Responses() {}
 
-  static GetResult get(GetResponse answer) {
-    typeMismatch(answer)
+  static GetResult get(GetResponse response) {
+    typeMismatch(response)
         .ifPresent(
             status -> {
               throw exception(status);
             });
-    CausalContext context = CausalContext.of(answer.getContext());
-    ReadReport report = readReport(answer.getReport());
-    OptionalLong revision = revision(answer.hasRevision(), answer.getRevision());
-    List<Version> versions = answer.getVersionsList().stream().map(Answers::version).toList();
-    return switch (answer.getState()) {
+    CausalContext context = CausalContext.of(response.getContext());
+    ReadReport report = readReport(response.getReport());
+    OptionalLong revision = revision(response.hasRevision(), response.getRevision());
+    List<Version> versions = response.getVersionsList().stream().map(Responses::version).toList();
+    return switch (response.getState()) {
       case STATE_FOUND -> new GetResult.Found(versions.get(0), context, report, revision);
       case STATE_CONFLICT -> new GetResult.Conflict(versions, context, report);
       case STATE_ABSENT -> new GetResult.Absent(context, report, revision);
@@ -46,28 +46,28 @@ final class Answers {
   }
 
   /** Returns a type mismatch error if a plain get found a CRDT. */
-  static Optional<ItemStatus> typeMismatch(GetResponse answer) {
-    return answer.getVersionsCount() > 0 && answer.getVersions(0).hasMerged()
+  static Optional<ItemStatus> typeMismatch(GetResponse response) {
+    return response.getVersionsCount() > 0 && response.getVersions(0).hasMerged()
         ? Optional.of(
             typeMismatch(
-                answer,
+                response,
                 "the key holds a CRDT: read it with counter, set or another" + " data type method"))
         : Optional.empty();
   }
 
   /** Returns the key's CRDT value, or an empty value if the key is absent. */
-  static MergedValue merged(GetResponse answer) {
-    if (answer.getVersionsCount() == 0) {
+  static MergedValue merged(GetResponse response) {
+    if (response.getVersionsCount() == 0) {
       return MergedValue.getDefaultInstance();
     }
-    if (!answer.getVersions(0).hasMerged()) {
-      throw exception(typeMismatch(answer, "the key holds a plain value: read it with get"));
+    if (!response.getVersions(0).hasMerged()) {
+      throw exception(typeMismatch(response, "the key holds a plain value: read it with get"));
     }
-    return answer.getVersions(0).getMerged();
+    return response.getVersions(0).getMerged();
   }
 
   /** Builds a type mismatch error in the same form as the server's. */
-  private static ItemStatus typeMismatch(GetResponse answer, String message) {
+  private static ItemStatus typeMismatch(GetResponse response, String message) {
     return ItemStatus.newBuilder()
         .setCode(Status.Code.FAILED_PRECONDITION.value())
         .setMessage(message)
@@ -77,7 +77,7 @@ final class Answers {
                 // A write can hit this error only if it was rejected.
                 .setWriteOutcome(io.kindred.v1.WriteOutcome.WRITE_OUTCOME_NOT_APPLIED)
                 .setSafeToRetry(true)
-                .setContext(answer.getContext()))
+                .setContext(response.getContext()))
         .build();
   }
 
@@ -90,26 +90,26 @@ final class Answers {
             .build());
   }
 
-  static WriteResult put(PutResponse answer) {
+  static WriteResult put(PutResponse response) {
     return new WriteResult(
-        CausalContext.of(answer.getContext()),
-        dot(answer.getDot()),
-        answer.getVersionsHeld(),
-        writeReport(answer.getReport()),
-        revision(answer.hasRevision(), answer.getRevision()));
+        CausalContext.of(response.getContext()),
+        dot(response.getDot()),
+        response.getVersionsHeld(),
+        writeReport(response.getReport()),
+        revision(response.hasRevision(), response.getRevision()));
   }
 
-  static WriteResult delete(DeleteResponse answer) {
+  static WriteResult delete(DeleteResponse response) {
     return new WriteResult(
-        CausalContext.of(answer.getContext()),
-        dot(answer.getDot()),
-        answer.getVersionsHeld(),
-        writeReport(answer.getReport()),
-        revision(answer.hasRevision(), answer.getRevision()));
+        CausalContext.of(response.getContext()),
+        dot(response.getDot()),
+        response.getVersionsHeld(),
+        writeReport(response.getReport()),
+        revision(response.hasRevision(), response.getRevision()));
   }
 
-  private static OptionalLong revision(boolean isThere, long revision) {
-    return isThere ? OptionalLong.of(revision) : OptionalLong.empty();
+  private static OptionalLong revision(boolean present, long revision) {
+    return present ? OptionalLong.of(revision) : OptionalLong.empty();
   }
 
   /**
@@ -122,20 +122,20 @@ final class Answers {
     return applied
         ? new ConditionalResult.Applied(write)
         : new ConditionalResult.NotApplied(
-            write.revision().orElse(0), write.context(), current.map(Answers::get), outcome);
+            write.revision().orElse(0), write.context(), current.map(Responses::get), outcome);
   }
 
-  static TouchResult touch(TouchResponse answer) {
+  static TouchResult touch(TouchResponse response) {
     return new TouchResult(
-        answer.getApplied(),
-        CausalContext.of(answer.getContext()),
-        answer.hasReport() ? Optional.of(writeReport(answer.getReport())) : Optional.empty());
+        response.getApplied(),
+        CausalContext.of(response.getContext()),
+        response.hasReport() ? Optional.of(writeReport(response.getReport())) : Optional.empty());
   }
 
-  static WriteState writeState(GetWriteOutcomeResponse answer) {
-    CausalContext context = CausalContext.of(answer.getContext());
-    return switch (answer.getOutcome()) {
-      case OUTCOME_APPLIED -> new WriteState.Applied(dot(answer.getDot()), context);
+  static WriteState writeState(GetWriteOutcomeResponse response) {
+    CausalContext context = CausalContext.of(response.getContext());
+    return switch (response.getOutcome()) {
+      case OUTCOME_APPLIED -> new WriteState.Applied(dot(response.getDot()), context);
       case OUTCOME_NOT_SEEN -> new WriteState.NotSeen(context);
       case OUTCOME_UNSPECIFIED, UNRECOGNIZED ->
           throw new IllegalStateException(
@@ -168,7 +168,7 @@ final class Answers {
     return new Version(
         version.hasValue() ? Optional.of(value(version.getValue())) : Optional.empty(),
         dot(version.getDot()),
-        new VectorClock(version.getClock().getEntriesList().stream().map(Answers::dot).toList()),
+        new VectorClock(version.getClock().getEntriesList().stream().map(Responses::dot).toList()),
         instant(version.getWrittenAt()),
         version.hasExpireTime() ? Optional.of(instant(version.getExpireTime())) : Optional.empty());
   }
