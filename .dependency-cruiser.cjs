@@ -3,7 +3,7 @@
  *
  *   main -> cli -> node -> api -> {coordinator, linearizable, replica, membership, repair, reconfiguration, scan} -> {storage, peer-link} -> env -> core
  *
- * Only `api` and `node` know `client-port`. Every shell folder may import `config`, `observe` and `layout`, and the ports also `http2`
+ * Only `api` and `node` know `grpc-server`. Every shell folder may import `config`, `observe` and `layout`, and the ports also `http2`
  * and `tls`.
  *
  * Rules say what the author should do instead. `test/fences` plants a violation of each and expects its name.
@@ -106,12 +106,12 @@ module.exports = {
       to: outside('http2|env|core'),
     },
     {
-      name: 'client-port-stands-on-env',
+      name: 'grpc-server-stands-on-env',
       severity: 'error',
       comment:
         'port carries messages of clients: what a method does is handed to it by api through an interface',
-      from: sources('^src/client-port/'),
-      to: outside('client-port|http2|tls|gen|config|observe|env|core'),
+      from: sources('^src/grpc-server/'),
+      to: outside('grpc-server|http2|tls|gen|config|observe|env|core'),
     },
     {
       name: 'peer-link-stands-on-env',
@@ -122,12 +122,12 @@ module.exports = {
       to: outside('peer-link|http2|tls|gen|config|observe|env|core'),
     },
     {
-      name: 'only-api-and-node-know-the-client-port',
+      name: 'only-api-and-node-know-the-grpc-server',
       severity: 'error',
       comment:
         'api turns what clients send into the terms of the store: pass on those, not messages of the port',
-      from: { path: '^src/', pathNot: '^src/(client-port|api|node|cli)/|^src/main[.]ts$|[.]test[.]ts$' },
-      to: { path: '^src/client-port/' },
+      from: { path: '^src/', pathNot: '^src/(grpc-server|api|node|cli)/|^src/main[.]ts$|[.]test[.]ts$' },
+      to: { path: '^src/grpc-server/' },
     },
     {
       name: 'nobody-below-imports-api',
@@ -158,14 +158,14 @@ module.exports = {
       comment:
         'hints and comparisons repair independently, so that each covers for the other: node/ introduces them',
       from: sources('^src/repair/hints/'),
-      to: { path: '^src/repair/(comparison|tombstones)/' },
+      to: { path: '^src/repair/(anti-entropy|tombstones)/' },
     },
     {
       name: 'trees-know-no-hints',
       severity: 'error',
       comment:
         'hints and comparisons repair independently, so that each covers for the other: node/ introduces them',
-      from: sources('^src/repair/(comparison|tombstones)/'),
+      from: sources('^src/repair/(anti-entropy|tombstones)/'),
       to: { path: '^src/repair/hints/' },
     },
     {

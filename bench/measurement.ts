@@ -1,6 +1,6 @@
 /** When operations count, and what is made of them. */
 
-import { LatencyHistogram } from '../src/cli/load-run.ts';
+import { LatencyHistogram } from '../src/cli/client/load-run.ts';
 
 /** Operations count that end within it. Milliseconds since 1970, so that processes agree. */
 export interface Window {

@@ -20,7 +20,7 @@ import { freePorts } from './free-ports.ts';
 
 /** Where a put is handed on: a file, and the beginning of the statement. */
 const handovers = [
-  ['src/storage/lsm.ts', 'await batch.write('],
+  ['src/storage/engines/lsm/lsm.ts', 'await batch.write('],
   ['src/peer-link/frame-stream.ts', 'this.#stream.write('],
   ['src/http2/output.ts', 'this.#socket.write('],
 ] as const;

@@ -2,9 +2,9 @@
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { KeyPair } from '../../src/tls/issue-certificate.ts';
-import { startClientPort } from '../../test/support/client-port.ts';
-import { startSecureClientPort } from '../../test/support/secure-client-port.ts';
-import { TestAuthority, TestCredentials } from '../../test/support/test-authority.ts';
+import { startClientPort } from '../../test/support/grpc/client-port.ts';
+import { startSecureClientPort } from '../../test/support/tls/secure-client-port.ts';
+import { TestAuthority, TestCredentials } from '../../test/support/tls/test-authority.ts';
 import { type Language, languages, missingFor } from './languages.ts';
 import { startTestee } from './suite.ts';
 import type { Answer } from './testee.ts';

@@ -12,7 +12,7 @@ import {
   ClusterServiceDefinition,
   MemberState,
 } from '../../src/gen/kindred/v1/cluster.ts';
-import { RealNode, until } from '../../test/support/real-cluster.ts';
+import { RealNode, until } from '../../test/support/clusters/real-cluster.ts';
 import { root } from '../../tools/command.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 

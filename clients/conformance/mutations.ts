@@ -11,8 +11,8 @@ export interface Mutation extends BrokenVersion {
 }
 
 const contextToken = 'src/core/causality/record-codec.ts';
-const requestChoices = 'src/api/request-choices.ts';
-const status = 'src/client-port/status.ts';
+const requestChoices = 'src/api/key-value/request-options.ts';
+const status = 'src/grpc-server/status.ts';
 
 export const mutations: readonly Mutation[] = [
   {
@@ -22,7 +22,7 @@ export const mutations: readonly Mutation[] = [
     groups: ['blind modes'],
     patches: [
       {
-        file: 'src/client-port/failure-status.ts',
+        file: 'src/grpc-server/failure-status.ts',
         was: "  'key-exists': (failure) =>\n    notApplied(\n      status.FAILED_PRECONDITION,",
         becomes: "  'key-exists': (failure) =>\n    notApplied(\n      status.ALREADY_EXISTS,",
       },
@@ -101,7 +101,7 @@ export const mutations: readonly Mutation[] = [
     groups: ['sessions'],
     patches: [
       {
-        file: 'src/api/operation.ts',
+        file: 'src/api/key-value/operation.ts',
         was: "          : this.node.tokens.decode(options.minContext, recordKey, 'options.min_context'),",
         becomes: '          : undefined,',
       },
@@ -140,7 +140,7 @@ export const mutations: readonly Mutation[] = [
     groups: ['siblings'],
     patches: [
       {
-        file: 'src/api/read-answer.ts',
+        file: 'src/api/key-value/read-response.ts',
         was: '  const versions = state.versions.map((version) =>',
         becomes:
           '  const live = state.versions.filter((version) => isLive(version, nowMicros));\n  const versions = live.map((version) =>',
@@ -172,7 +172,7 @@ export const mutations: readonly Mutation[] = [
     groups: ['direct routing'],
     patches: [
       {
-        file: 'src/api/topology-service.ts',
+        file: 'src/api/admin/topology-service.ts',
         was: '          homes: Array.from(placement.homeIndexes),',
         becomes: '          homes: Array.from(placement.homeIndexes).slice(replication),',
       },
@@ -185,7 +185,7 @@ export const mutations: readonly Mutation[] = [
     groups: ['changing owners'],
     patches: [
       {
-        file: 'src/api/topology-service.ts',
+        file: 'src/api/admin/topology-service.ts',
         was: '        const placement = placementFor(replication);\n        return {',
         becomes:
           '        const first = (placementFor as any).first ??= new Map();\n        const placement = first.get(replication) ?? placementFor(replication);\n        first.set(replication, placement);\n        return {',
@@ -199,7 +199,7 @@ export const mutations: readonly Mutation[] = [
     groups: ['find and follow'],
     patches: [
       {
-        file: 'src/api/found-stream.ts',
+        file: 'src/api/scan/scan-stream.ts',
         was: 'resumeToken.length === 0',
         becomes: 'resumeToken.length >= 0',
       },
@@ -212,7 +212,7 @@ export const mutations: readonly Mutation[] = [
     groups: ['find and follow'],
     patches: [
       {
-        file: 'src/api/watch-service.ts',
+        file: 'src/api/watch/watch-service.ts',
         was: 'isCurrentWanted: includeCurrent, resume }',
         becomes: 'isCurrentWanted: includeCurrent, resume: resume && undefined }',
       },

@@ -6,7 +6,7 @@
 
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { RealCluster } from '../../test/support/real-cluster.ts';
+import { RealCluster } from '../../test/support/clusters/real-cluster.ts';
 import { root, runCommand } from '../../tools/command.ts';
 
 /** What a recipe's script exits with where a tool that it needs is not installed. */

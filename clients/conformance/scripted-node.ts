@@ -12,8 +12,8 @@ import {
   type sendUnaryData,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
-import { durationOfMs } from '../../src/client-port/protobuf-time.ts';
-import { grpcStatusOf } from '../../src/client-port/status.ts';
+import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
+import { grpcStatusOf } from '../../src/grpc-server/status.ts';
 import {
   DeleteRequest,
   DeleteResponse,

@@ -10,7 +10,7 @@ import {
   AccessServiceDefinition,
   Verb,
 } from '../../src/gen/kindred/v1/access.ts';
-import { RealCluster, type RealNode, until } from '../../test/support/real-cluster.ts';
+import { RealCluster, type RealNode, until } from '../../test/support/clusters/real-cluster.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 import {
   BedCertificates,

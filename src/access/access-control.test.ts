@@ -2,8 +2,8 @@
 
 import { Metadata } from 'nice-grpc';
 import { expect, onTestFinished, test } from 'vitest';
-import { clientsOf, failureOf, startClientPort } from '../../test/support/client-port.ts';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { clientsOf, failureOf, startClientPort } from '../../test/support/grpc/client-port.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { newToken } from '../cli/new-token.ts';
 import type { AccessPolicy, AccessToken, Identity } from '../core/access/access-policy.ts';
 import type { CallerRights, ShownCredentials } from '../core/access/caller-rights.ts';

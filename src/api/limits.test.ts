@@ -10,9 +10,9 @@ import {
   failureOf,
   startClientPort,
   testBucket,
-} from '../../test/support/client-port.ts';
-import { reasonText } from '../client-port/status.ts';
-import { codeText } from '../client-port/status-code.ts';
+} from '../../test/support/grpc/client-port.ts';
+import { reasonText } from '../grpc-server/status.ts';
+import { codeText } from '../grpc-server/status-code.ts';
 import { BlindWrite, ConflictMode, ConsistencyLevel, Durability } from '../gen/kindred/v1/types.ts';
 
 let port: ClientPort;

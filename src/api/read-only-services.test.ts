@@ -8,12 +8,12 @@ import {
   failureOf,
   startClientPort,
   testBucket,
-} from '../../test/support/client-port.ts';
+} from '../../test/support/grpc/client-port.ts';
 import type { ReplicaView } from '../coordinator/operation.ts';
 import type { Version, VersionedRecord } from '../core/causality/record.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
-import { explain } from './diagnostic-service.ts';
-import { encodeValue } from './stored-value.ts';
+import { explain } from './admin/diagnostic-service.ts';
+import { encodeValue } from './key-value/stored-value.ts';
 
 let port: ClientPort;
 let clients: Clients;

@@ -6,7 +6,7 @@ import { isIPv6 } from 'node:net';
 import { join } from 'node:path';
 import type { Bearer } from '../core/tls/bearer.ts';
 import type { KeyPair, Validity } from '../tls/issue-certificate.ts';
-import { UsageError } from './terminal.ts';
+import { UsageError } from './output/terminal.ts';
 
 /** Where the certificate and the key of `name` are. */
 export interface PairPaths {

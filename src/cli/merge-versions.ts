@@ -3,7 +3,7 @@
 import { compareDots } from '../core/causality/clocks.ts';
 import { replicaId } from '../core/identity.ts';
 import type { Version } from '../gen/kindred/v1/types.ts';
-import { dataOf } from './answer-text.ts';
+import { dataOf } from './output/response-text.ts';
 
 /** `latest`: written last by the clocks; `largest`: most bytes; `union`: every line of any of them once. */
 export type Pick = 'latest' | 'largest' | 'union';

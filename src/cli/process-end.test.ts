@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { closeSync, existsSync, openSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
-import { found, useScriptedNode } from '../../test/support/scripted-node.ts';
+import { found, useScriptedNode } from '../../test/support/fakes/scripted-node.ts';
 
 const MAIN = fileURLToPath(new URL('../main.ts', import.meta.url));
 const { node } = useScriptedNode();

@@ -1,8 +1,8 @@
 import { spawnSync } from 'node:child_process';
 import { expect, test } from 'vitest';
-import { useScriptedNode } from '../../test/support/scripted-node.ts';
+import { useScriptedNode } from '../../test/support/fakes/scripted-node.ts';
 import { ConsistencyLevel } from '../gen/kindred/v1/types.ts';
-import { damagedArgument } from './argument-text.ts';
+import { damagedArgument } from './output/argument-text.ts';
 
 const { node, run } = useScriptedNode();
 

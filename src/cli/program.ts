@@ -1,9 +1,9 @@
 /** The command line of Kindred: how a run ends. */
 
 import { expandAlias } from './aliases.ts';
-import { damagedArgument } from './argument-text.ts';
+import { damagedArgument } from './output/argument-text.ts';
 import { CLIENT_EXIT } from './exit-code.ts';
-import { escapingTerminal, type Terminal } from './terminal.ts';
+import { escapingTerminal, type Terminal } from './output/terminal.ts';
 
 /** What the process knows of the program. */
 export interface ProgramOptions {

@@ -1,12 +1,12 @@
 /** How every client command ends: an exit code, and a failure told in the form that was asked for. */
 
-import type { ClusterClient } from './client.ts';
+import type { ClusterClient } from './client/client.ts';
 import { CLIENT_EXIT } from './exit-code.ts';
-import { CallFailure } from './failure.ts';
-import type { FailedCommand } from './failure-text.ts';
-import { type ConnectionFlags, openClient } from './request-options.ts';
-import type { RepeatedFlags } from './suggested-command.ts';
-import { type Terminal, UsageError } from './terminal.ts';
+import { CallFailure } from './client/failure.ts';
+import type { FailedCommand } from './output/failure-text.ts';
+import { type ConnectionFlags, openClient } from './client/request-options.ts';
+import type { RepeatedFlags } from './output/suggested-command.ts';
+import { type Terminal, UsageError } from './output/terminal.ts';
 
 /** What the commands of one run share: where to print, and the exit code they end with. */
 export interface CommandContext {
@@ -67,7 +67,7 @@ async function tell(
 ): Promise<number> {
   if (error instanceof CallFailure) {
     // Loaded on demand, so that a successful command starts faster.
-    const { failureJson, failureText } = await import('./failure-text.ts');
+    const { failureJson, failureText } = await import('./output/failure-text.ts');
     const { requestId } = failed;
     if (json) {
       terminal.out(

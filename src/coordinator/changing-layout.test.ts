@@ -5,7 +5,7 @@ import {
   queued,
   recordOf,
   timeoutMs,
-} from '../../test/support/coordinated-cluster.ts';
+} from '../../test/support/clusters/coordinated-cluster.ts';
 
 /** The replica serves by the next map, which node `a` gets some time later. */
 function behind(cluster: CoordinatedCluster, name: string, adopt: () => void): void {

@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { CoordinatedCluster, queued } from '../../test/support/coordinated-cluster.ts';
+import { CoordinatedCluster, queued } from '../../test/support/clusters/coordinated-cluster.ts';
 import { decide, type UpdateIntent } from '../core/causality/coordinated-update.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';

@@ -5,7 +5,7 @@ import {
   recordKey,
   recordOf,
   timeoutMs,
-} from '../../test/support/coordinated-cluster.ts';
+} from '../../test/support/clusters/coordinated-cluster.ts';
 import { nodeId } from '../core/identity.ts';
 
 test('too few replicas up is known before anything is sent', async () => {

@@ -10,7 +10,7 @@ import { invalid, OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Hash64 } from '../core/layout/token.ts';
-import type { Throttle } from '../core/repair/throttle.ts';
+import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { Env } from '../env/env.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { CoordinatedCluster } from '../../test/support/coordinated-cluster.ts';
+import { CoordinatedCluster } from '../../test/support/clusters/coordinated-cluster.ts';
 
 for (const [first, outcome] of [
   ['not-sent', 'tried elsewhere'],

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { CoordinatedCluster } from '../../test/support/coordinated-cluster.ts';
+import { CoordinatedCluster } from '../../test/support/clusters/coordinated-cluster.ts';
 import { nodeId } from '../core/identity.ts';
 
 test('ANY keeps hints when no home is up, and when those that seemed up cannot be reached', async () => {

@@ -6,7 +6,7 @@ import {
   recordKey,
   recordOf,
   timeoutMs,
-} from '../../test/support/coordinated-cluster.ts';
+} from '../../test/support/clusters/coordinated-cluster.ts';
 import { contextOf, emptyContext } from '../core/causality/record.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { nodeId, replicaId } from '../core/identity.ts';

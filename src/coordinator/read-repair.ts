@@ -15,7 +15,7 @@ import {
 } from '../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
-import type { Throttle } from '../core/repair/throttle.ts';
+import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { Env } from '../env/env.ts';
 import { findWrite } from './inspection.ts';
 import type { WriteOperation } from './operation.ts';

@@ -5,7 +5,7 @@ import {
   recordKey,
   recordOf,
   timeoutMs,
-} from '../../test/support/coordinated-cluster.ts';
+} from '../../test/support/clusters/coordinated-cluster.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import type { Failure } from '../core/coordinator/failure.ts';
 import { nodeId } from '../core/identity.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { bucket } from '../../test/support/coordinated-cluster.ts';
+import { bucket } from '../../test/support/clusters/coordinated-cluster.ts';
 import { RepairBacklog } from './repair-backlog.ts';
 
 test('a key is repaired once at a time, and repairs that end at once do not pile up', () => {

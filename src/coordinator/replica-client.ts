@@ -10,7 +10,7 @@ import { decodeRecord } from '../core/causality/record-codec.ts';
 import { OperationError, type ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import { absentDigest, type Digest } from '../core/coordinator/read-core.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
-import type { PartitionOwners } from '../core/layout/cluster-map.ts';
+import type { PartitionOwners } from '../core/cluster-map/cluster-map.ts';
 import type { Placement } from '../core/layout/placement.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import type { HintOutcome } from '../core/repair/hint.ts';

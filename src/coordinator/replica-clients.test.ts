@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { MalformedError } from '../core/binary.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';

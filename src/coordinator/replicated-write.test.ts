@@ -7,7 +7,7 @@ import {
   queued,
   recordOf,
   timeoutMs,
-} from '../../test/support/coordinated-cluster.ts';
+} from '../../test/support/clusters/coordinated-cluster.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
 import { EngineError } from '../storage/engine.ts';

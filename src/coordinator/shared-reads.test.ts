@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { bucket, recordKey, timeoutMs } from '../../test/support/coordinated-cluster.ts';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { bucket, recordKey, timeoutMs } from '../../test/support/clusters/coordinated-cluster.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 import { SharedReads } from './shared-reads.ts';
 

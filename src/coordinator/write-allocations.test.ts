@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from 'vitest';
-import { CoordinatedCluster } from '../../test/support/coordinated-cluster.ts';
+import { CoordinatedCluster } from '../../test/support/clusters/coordinated-cluster.ts';
 
 afterEach(() => {
   vi.unstubAllGlobals();

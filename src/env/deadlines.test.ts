@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { Deadlines } from './deadlines.ts';
 
 test('one timer tells of each deadline that is reached, when it is, and of no other', () => {

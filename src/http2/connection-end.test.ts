@@ -1,9 +1,9 @@
 /** How a connection ends: because it is idle, old or silent, or because one side says so. */
 
 import { afterEach, expect, test } from 'vitest';
-import { answer, bytes, ConnectionServer, open } from '../../test/support/connection-server.ts';
-import { frameTypes } from '../../test/support/raw-http2.ts';
-import { RawHttp2Client } from '../../test/support/raw-http2-client.ts';
+import { answer, bytes, ConnectionServer, open } from '../../test/support/grpc/connection-server.ts';
+import { frameTypes } from '../../test/support/grpc/raw-http2.ts';
+import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
 import type { Connection } from './connection.ts';
 import { errorCodes, windowMax } from './frame.ts';
 

@@ -2,10 +2,10 @@
 
 import type { Socket } from 'node:net';
 import { afterEach, expect, test } from 'vitest';
-import { answer, bytes, ConnectionServer, heading, open } from '../../test/support/connection-server.ts';
-import { endHeaders, frameTypes } from '../../test/support/raw-http2.ts';
-import { RawHttp2Client, uint32 } from '../../test/support/raw-http2-client.ts';
-import { uploadWindow } from '../core/client-port/upload-window.ts';
+import { answer, bytes, ConnectionServer, heading, open } from '../../test/support/grpc/connection-server.ts';
+import { endHeaders, frameTypes } from '../../test/support/grpc/raw-http2.ts';
+import { RawHttp2Client, uint32 } from '../../test/support/grpc/raw-http2-client.ts';
+import { uploadWindow } from '../core/admission/upload-window.ts';
 import { errorCodes, settings, windowMax } from './frame.ts';
 
 const server = new ConnectionServer();

@@ -9,7 +9,7 @@
  */
 
 import type { Socket } from 'node:net';
-import type { UploadBudget } from '../core/client-port/upload-window.ts';
+import type { UploadBudget } from '../core/admission/upload-window.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
 import type { Env } from '../env/env.ts';
 import { ConnectionLife, type LifeOptions } from './connection-life.ts';

@@ -3,8 +3,8 @@
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { expect, test } from 'vitest';
-import { heading } from '../../test/support/connection-server.ts';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { heading } from '../../test/support/grpc/connection-server.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import {
   callHeaders,
   endHeaders,
@@ -12,9 +12,9 @@ import {
   frame,
   frameTypes,
   preface,
-} from '../../test/support/raw-http2.ts';
-import { uint32 } from '../../test/support/raw-http2-client.ts';
-import { UploadBudget } from '../core/client-port/upload-window.ts';
+} from '../../test/support/grpc/raw-http2.ts';
+import { uint32 } from '../../test/support/grpc/raw-http2-client.ts';
+import { UploadBudget } from '../core/admission/upload-window.ts';
 import { ServerConnection } from './server-connection.ts';
 
 const hourMs = 3_600_000;

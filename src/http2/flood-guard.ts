@@ -1,6 +1,6 @@
 /** Ends connections whose clients cause work without asking for anything. */
 
-import { TokenBucket } from '../core/repair/token-bucket.ts';
+import { TokenBucket } from '../core/rate-limit/token-bucket.ts';
 import { ConnectionError, errorCodes } from './frame.ts';
 
 /**

@@ -1,6 +1,6 @@
 /** What a client may send ahead of its readers (RFC 9113, 5.2): the window of the connection, and larger ones for its streams. */
 
-import { type UploadBudget, uploadWindow } from '../core/client-port/upload-window.ts';
+import { type UploadBudget, uploadWindow } from '../core/admission/upload-window.ts';
 import { ConnectionError, errorCodes, initialWindow } from './frame.ts';
 
 /**

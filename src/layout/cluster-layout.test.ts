@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { parseConfig } from '../config/parse-config.ts';
 import { nodeId, type PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
-import type { ChangeStep, ClusterMap, MapMember, PartitionOwners } from '../core/layout/cluster-map.ts';
+import type { ChangeStep, ClusterMap, MapMember, PartitionOwners } from '../core/cluster-map/cluster-map.ts';
 import { recordKeyOf } from '../core/layout/record-key.ts';
 import { loadHash64 } from '../env/xxhash.ts';
 import { ClusterLayout } from './cluster-layout.ts';

@@ -20,9 +20,9 @@ import {
   membersOf,
   type PartitionOwners,
   partitionOwners,
-} from '../core/layout/cluster-map.ts';
+} from '../core/cluster-map/cluster-map.ts';
 import { type Layout, ringNameOf } from '../core/layout/layout.ts';
-import { isSameAddress, type MemberAddress, mapAt } from '../core/layout/member-address.ts';
+import { isSameAddress, type MemberAddress, mapAt } from '../core/cluster-map/member-address.ts';
 import { copiesOf, ownerClasses } from '../core/layout/owner-class.ts';
 import { inEither, inFirstOnly } from '../core/layout/partition-lists.ts';
 import { Placement } from '../core/layout/placement.ts';

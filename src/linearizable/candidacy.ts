@@ -4,14 +4,14 @@
  */
 
 import type { NodeId } from '../core/identity.ts';
-import type { KeyPartition } from '../core/layout/voting-stores.ts';
+import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { Leadership } from '../core/linearizable/leadership.ts';
 import type { KnownLeader } from '../core/linearizable/not-leading.ts';
 import { allOwners, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
 import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
 import { roundMax } from '../core/linearizable/stamp.ts';
 import type { Timers } from '../env/env.ts';
-import type { OwnersQuestionOptions, OwnersQuestionParts, Shown } from './owners-question.ts';
+import type { OwnersQuestionOptions, OwnersQuestionParts, Shown } from './owners-query.ts';
 import { areSameGroups } from './voting-owners.ts';
 
 export interface CandidacyParts extends Pick<OwnersQuestionParts, 'self' | 'clock' | 'owners'> {

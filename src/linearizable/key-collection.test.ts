@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { holdingOwners, leadingNode, putOperation } from '../../test/support/leading-node.ts';
+import { holdingOwners, leadingNode, putOperation } from '../../test/support/services/leading-node.ts';
 import { nodeId } from '../core/identity.ts';
 import type { ChangedValue } from '../core/linearizable/key-request.ts';
 import { KeyCollection } from './key-collection.ts';

@@ -4,10 +4,10 @@
  */
 
 import type { NodeId } from '../core/identity.ts';
-import type { KeyPartition } from '../core/layout/voting-stores.ts';
-import type { AgreedRecord } from '../core/linearizable/agreed-record.ts';
+import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
+import type { AgreedRecord } from '../core/linearizable/linearizable-record.ts';
 import type { Asking } from '../core/linearizable/asking.ts';
-import { collectDeletion, isCollectable } from '../core/linearizable/key-upkeep.ts';
+import { collectDeletion, isCollectable } from '../core/linearizable/key-maintenance.ts';
 import { Leadership, type LedKey } from '../core/linearizable/leadership.ts';
 import { serveRequest } from '../core/linearizable/serve-request.ts';
 import type { Env } from '../env/env.ts';

@@ -1,8 +1,8 @@
 import { crc32 } from 'node:zlib';
 import { expect, test, vi } from 'vitest';
-import { done, holdingOwners, leadingNode, putOperation as put } from '../../test/support/leading-node.ts';
-import { type AgreedRecord, absentSince } from '../core/linearizable/agreed-record.ts';
-import { encodeAgreedRecord } from '../core/linearizable/agreed-record-codec.ts';
+import { done, holdingOwners, leadingNode, putOperation as put } from '../../test/support/services/leading-node.ts';
+import { type AgreedRecord, absentSince } from '../core/linearizable/linearizable-record.ts';
+import { encodeAgreedRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { roundOf, stampOf } from '../core/linearizable/stamp.ts';
 import type { AskedAnswer, AskedOwner } from './owner-client.ts';
 

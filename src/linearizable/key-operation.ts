@@ -2,7 +2,7 @@
 
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
-import type { AgreedRecord } from '../core/linearizable/agreed-record.ts';
+import type { AgreedRecord } from '../core/linearizable/linearizable-record.ts';
 import type { KeyRequest } from '../core/linearizable/key-request.ts';
 
 /** Another node has passed an operation on to this one, as the leader of the key. See `LeaderRoute`. */

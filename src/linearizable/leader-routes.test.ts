@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { type NodeId, nodeId, partitionId } from '../core/identity.ts';
 import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
 

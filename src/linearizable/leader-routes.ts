@@ -5,7 +5,7 @@
 
 import type { NodeId } from '../core/identity.ts';
 import { PartitionTable } from '../core/layout/partition-table.ts';
-import type { KeyPartition } from '../core/layout/voting-stores.ts';
+import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { KnownLeader } from '../core/linearizable/not-leading.ts';
 import type { Env } from '../env/env.ts';
 

@@ -5,9 +5,9 @@ import {
   type LeadingNode,
   leadingNode,
   putOperation as put,
-} from '../../test/support/leading-node.ts';
+} from '../../test/support/services/leading-node.ts';
 import { recordKeyOf } from '../core/layout/record-key.ts';
-import { repairRecord } from '../core/linearizable/key-upkeep.ts';
+import { repairRecord } from '../core/linearizable/key-maintenance.ts';
 
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 

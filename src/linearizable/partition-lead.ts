@@ -4,21 +4,21 @@
  */
 
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import type { KeyPartition } from '../core/layout/voting-stores.ts';
-import type { AgreedRecord } from '../core/linearizable/agreed-record.ts';
-import { encodeAgreedRecord } from '../core/linearizable/agreed-record-codec.ts';
+import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
+import type { AgreedRecord } from '../core/linearizable/linearizable-record.ts';
+import { encodeAgreedRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import type { Asking, OwnersCall, ReportedDamage } from '../core/linearizable/asking.ts';
 import type { Leadership, LedKey } from '../core/linearizable/leadership.ts';
 import type { KnownLeader } from '../core/linearizable/not-leading.ts';
 import { isMajority } from '../core/linearizable/owner-groups.ts';
-import type { AskedKey } from '../core/linearizable/owner-question.ts';
+import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
 import { crc32 } from '../env/crc32.ts';
 import { bytesOfName, nameOf } from '../env/key-name.ts';
 import { Candidacy, type CandidacyParts, type Question } from './candidacy.ts';
 import type { KeyWaits } from './key-waits.ts';
 import type { AskedOwner } from './owner-client.ts';
-import { OwnersQuestion, type OwnersQuestionParts, type Shown } from './owners-question.ts';
+import { OwnersQuestion, type OwnersQuestionParts, type Shown } from './owners-query.ts';
 import { areSameGroups } from './voting-owners.ts';
 
 /** Why this node no longer leads a partition. */

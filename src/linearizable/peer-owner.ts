@@ -3,7 +3,7 @@
 import { MalformedError } from '../core/binary.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { copiesMax } from '../core/layout/owner-class.ts';
-import type { OwnerQuestion, OwnerReply, PromiseQuestion } from '../core/linearizable/owner-question.ts';
+import type { OwnerQuestion, OwnerReply, PromiseQuestion } from '../core/linearizable/owner-query.ts';
 import type { Leader } from '../core/linearizable/partition-promise.ts';
 import {
   type AskOwner,
@@ -124,7 +124,7 @@ export interface OwnerCallsDependencies {
   readonly records: OwnRecords;
   /** The replica id of this node's store. */
   readonly store: number;
-  /** Whether the store answers `other-store` to all leaders, so that it promises nothing: see store-refill.ts. Default: no. */
+  /** Whether the store answers `other-store` to all leaders, so that it promises nothing: see store-rebuild.ts. Default: no. */
   readonly abstains?: () => boolean;
   /** Where a key is placed. Throws MalformedError for a key that is in no linearizable bucket. */
   readonly placeOf: (recordKey: Uint8Array) => AskedOwner['key'];

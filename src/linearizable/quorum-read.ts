@@ -6,14 +6,14 @@
 
 import { MalformedError } from '../core/binary.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { AgreedRecord } from '../core/linearizable/agreed-record.ts';
-import { decodeAgreedRecord } from '../core/linearizable/agreed-record-codec.ts';
+import type { AgreedRecord } from '../core/linearizable/linearizable-record.ts';
+import { decodeAgreedRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { allOwners, isMajority } from '../core/linearizable/owner-groups.ts';
-import type { AskedKey } from '../core/linearizable/owner-question.ts';
+import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import { newestOf, type ShownState, stateOf } from '../core/linearizable/shown-state.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { AskedAnswer } from './owner-client.ts';
-import type { OwnersQuestionParts } from './owners-question.ts';
+import type { OwnersQuestionParts } from './owners-query.ts';
 
 export interface QuorumReadParts
   extends Pick<OwnersQuestionParts, 'self' | 'clock' | 'owners' | 'clientOf' | 'layout'> {

@@ -1,7 +1,7 @@
 /** Members come, leave and move while the others run: links, heartbeats and gossip of several nodes, in time that a test moves. */
 
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import type { Config } from '../config/config.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { HybridClock } from '../core/causality/clocks.ts';

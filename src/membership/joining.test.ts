@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import { silentLogger } from '../observe/log.ts';
 import { Joining } from './joining.ts';

@@ -8,13 +8,13 @@
  */
 
 import type { Config } from '../config/config.ts';
-import { membersOf } from '../core/layout/cluster-map.ts';
+import { membersOf } from '../core/cluster-map/cluster-map.ts';
 import {
   decodeAddress,
   encodeAddress,
   isSameAddress,
   type MemberAddress,
-} from '../core/layout/member-address.ts';
+} from '../core/cluster-map/member-address.ts';
 import { isSameProcess } from '../core/membership/store-process.ts';
 import type { Env } from '../env/env.ts';
 import type { Network } from '../env/network.ts';

@@ -1,14 +1,14 @@
 /** Whole nodes without their doors, over a network in memory whose links can be cut one by one, in time that a test moves. */
 
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { nodeId } from '../core/identity.ts';
 import { MemoryNetwork } from '../env/memory-network.ts';
 import type { FrameStream, Network, PeerChannel } from '../env/network.ts';
-import { type NodeParts, wireNode } from '../node/wiring.ts';
+import { type NodeParts, wireNode } from '../node/wiring/wiring.ts';
 import { silentLogger } from '../observe/log.ts';
-import { openMemoryEngine } from '../storage/memory.ts';
+import { openMemoryEngine } from '../storage/engines/memory.ts';
 
 const peerPort = 7500;
 

@@ -2,7 +2,7 @@
 
 import type { NodeId } from '../core/identity.ts';
 import type { ClusterMetrics } from '../observe/cluster-metrics.ts';
-import type { NodeParts } from './wiring.ts';
+import type { NodeParts } from './wiring/wiring.ts';
 
 /** Gives the metrics their readers. They cost nothing until someone scrapes. */
 export function readCluster(metrics: ClusterMetrics, parts: NodeParts): void {

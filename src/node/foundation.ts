@@ -1,6 +1,6 @@
 /** What every part of a node builds on: its environment, log and metrics, the layout, and how busy the node is. */
 
-import { Admission } from '../client-port/admission.ts';
+import { Admission } from '../grpc-server/admission.ts';
 import type { Config } from '../config/config.ts';
 import type { Hash64 } from '../core/layout/token.ts';
 import type { Env } from '../env/env.ts';
@@ -12,7 +12,7 @@ import { Metrics } from '../observe/metrics.ts';
 import { BackgroundWork } from '../repair/background-work.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 import { type SecurePorts, securePorts } from './secure-ports.ts';
-import { type AccessParts, wireAccess } from './wire-access.ts';
+import { type AccessParts, wireAccess } from './wiring/wire-access.ts';
 
 export interface Foundation {
   readonly env: Env;

@@ -1,7 +1,7 @@
 /** Membership problems that need an operator. `kindred status` shows them. */
 
-import { clusterRecoveryAdvice } from '../core/layout/recovery-advice.ts';
-import type { NodeParts } from './wiring.ts';
+import { clusterRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
+import type { NodeParts } from './wiring/wiring.ts';
 
 export function membershipAlarms({ layout, peers, store }: NodeParts): readonly string[] {
   const advice = clusterRecoveryAdvice(layout.map, (node) =>

@@ -1,18 +1,18 @@
 /** What a node shows of itself and of the cluster as it sees it: topology, status and gauges, from one place. */
 
-import type { NodeSnapshot } from '../api/diagnostic-service.ts';
-import type { NodeAddresses, NodeView } from '../api/topology-service.ts';
-import type { ClientServer } from '../client-port/server.ts';
+import type { NodeSnapshot } from '../api/admin/diagnostic-service.ts';
+import type { NodeAddresses, NodeView } from '../api/admin/topology-service.ts';
+import type { ClientServer } from '../grpc-server/server.ts';
 import type { Config } from '../config/config.ts';
 import { softwareVersion } from '../config/software-version.ts';
 import { plainPorts } from '../config/tls-config.ts';
 import type { NodeId } from '../core/identity.ts';
-import { isAwaitingVote } from '../core/layout/voting-stores.ts';
+import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Metrics } from '../observe/metrics.ts';
-import { DiskSpace } from '../storage/disk-space.ts';
+import { DiskSpace } from '../storage/data-directory/disk-space.ts';
 import { readCluster } from './cluster-readings.ts';
-import type { NodeParts } from './wiring.ts';
+import type { NodeParts } from './wiring/wiring.ts';
 
 const stateNumber = { failed: 0, suspect: 1, up: 2 } as const;
 

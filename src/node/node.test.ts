@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
-import type { ClientServer } from '../client-port/server.ts';
+import type { ClientServer } from '../grpc-server/server.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { MemoryNetwork } from '../env/memory-network.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { createLogger } from '../observe/log.ts';
-import { openMemoryEngine } from '../storage/memory.ts';
+import { openMemoryEngine } from '../storage/engines/memory.ts';
 import { Node } from './node.ts';
 
 /** The log of a node whose ports are bound to this address, without sockets. */

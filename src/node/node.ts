@@ -4,22 +4,22 @@
  * Time, chance, disk and network can be passed in, so the simulator runs this same class.
  */
 
-import { accessService } from '../api/access-service.ts';
-import { audited } from '../api/audited-service.ts';
-import { bucketService } from '../api/bucket-service.ts';
-import { clusterService } from '../api/cluster-service.ts';
-import { diagnosticService, type NodeSnapshot } from '../api/diagnostic-service.ts';
-import { operationService } from '../api/operation-service.ts';
-import { topologyService } from '../api/topology-service.ts';
-import { type ClientServer, startServer } from '../client-port/server.ts';
-import type { Service } from '../client-port/service.ts';
-import { reasonText } from '../client-port/status.ts';
-import { codeText } from '../client-port/status-code.ts';
+import { accessService } from '../api/admin/access-service.ts';
+import { audited } from '../api/admin/audited-service.ts';
+import { bucketService } from '../api/admin/bucket-service.ts';
+import { clusterService } from '../api/admin/cluster-service.ts';
+import { diagnosticService, type NodeSnapshot } from '../api/admin/diagnostic-service.ts';
+import { operationService } from '../api/admin/operation-service.ts';
+import { topologyService } from '../api/admin/topology-service.ts';
+import { type ClientServer, startServer } from '../grpc-server/server.ts';
+import type { Service } from '../grpc-server/service.ts';
+import { reasonText } from '../grpc-server/status.ts';
+import { codeText } from '../grpc-server/status-code.ts';
 import type { Config } from '../config/config.ts';
 import { plainPorts } from '../config/tls-config.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import type { NodeId } from '../core/identity.ts';
-import { hasTransferredAllData } from '../core/layout/removal.ts';
+import { hasTransferredAllData } from '../core/cluster-map/removal.ts';
 import type { Timer } from '../env/env.ts';
 import { descriptors } from '../gen/descriptors.ts';
 import { type HttpPort, type Readiness, startHttp } from '../observe/http.ts';
@@ -30,8 +30,8 @@ import { membershipAlarms } from './membership-alarms.ts';
 import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
 import { addressesOfNode, readDisk, readGauges, snapshotOf, viewOfNode } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
-import { wireExport } from './wire-export.ts';
-import { type NodeParts, wireNode } from './wiring.ts';
+import { wireExport } from './wiring/wire-export.ts';
+import { type NodeParts, wireNode } from './wiring/wiring.ts';
 
 /**
  * How far ahead of the wall clock the hybrid clock's mark is stored, and how often. A restart begins behind the mark, so no time

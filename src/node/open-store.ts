@@ -5,8 +5,8 @@ import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import type { Identity } from '../replica/replica.ts';
 import { type DataStore, openDataStore } from '../storage/data-store.ts';
-import { stoppedBecause } from '../storage/engine-failure.ts';
-import { openEngine } from '../storage/open-engine.ts';
+import { stoppedBecause } from '../storage/engines/engine-failure.ts';
+import { openEngine } from '../storage/engines/open-engine.ts';
 import type { Foundation } from './foundation.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 

@@ -4,7 +4,7 @@ import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { Placement } from '../core/layout/placement.ts';
 import type { DataStore } from '../storage/data-store.ts';
-import { stoppedBecause } from '../storage/engine-failure.ts';
+import { stoppedBecause } from '../storage/engines/engine-failure.ts';
 
 export interface ReadinessDependencies {
   readonly store: Pick<DataStore, 'failure'>;

@@ -3,7 +3,7 @@
 import { request as requestPlain } from 'node:http';
 import { request as requestSecure } from 'node:https';
 import { afterEach, expect, test } from 'vitest';
-import { TestAuthority, TestCredentials } from '../../test/support/test-authority.ts';
+import { TestAuthority, TestCredentials } from '../../test/support/tls/test-authority.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { startHttp } from '../observe/http.ts';

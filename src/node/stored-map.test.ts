@@ -1,17 +1,17 @@
 /** What a node finds in its data directory decides whether it is still a member. */
 
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
-import { ControlledEngine } from '../../test/support/controlled-engine.ts';
+import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
 import type { Config } from '../config/config.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { nodeId } from '../core/identity.ts';
-import { type ClusterMap, encodeMap } from '../core/layout/cluster-map.ts';
+import { type ClusterMap, encodeMap } from '../core/cluster-map/cluster-map.ts';
 import { MemoryNetwork } from '../env/memory-network.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { silentLogger } from '../observe/log.ts';
 import { EngineError } from '../storage/engine.ts';
 import { joinCluster } from './join-cluster.ts';
-import { type NodeParts, wireNode } from './wiring.ts';
+import { type NodeParts, wireNode } from './wiring/wiring.ts';
 
 /** As a disk: what it holds is there after it was closed. */
 class LastingEngine extends ControlledEngine {

@@ -22,7 +22,7 @@ export interface LogOutputDependencies {
 
 type Outcome = 'written' | 'reader-is-slow' | 'failed' | 'lost';
 
-/** One log on an open file descriptor. The descriptor of a pipe or terminal must not block: see `src/cli/serving-output.ts`. */
+/** One log on an open file descriptor. The descriptor of a pipe or terminal must not block: see `src/cli/server/serving-output.ts`. */
 export class LogOutput {
   readonly #stream: sonicBoom.SonicBoom;
   readonly #dependencies: LogOutputDependencies;

@@ -11,7 +11,7 @@
 
 import type { Server, Socket } from 'node:net';
 import { status } from '@grpc/grpc-js';
-import { UploadBudget } from '../core/client-port/upload-window.ts';
+import { UploadBudget } from '../core/admission/upload-window.ts';
 import type { Env } from '../env/env.ts';
 import {
   type FrameStream,

@@ -2,7 +2,7 @@
 
 import type { FrameStream } from '../env/network.ts';
 import { incompatibility } from './compatibility.ts';
-import { GreetedPeers } from './greeted-peers.ts';
+import { GreetedPeers } from './known-peers.ts';
 import { IncomingStream } from './incoming-stream.ts';
 import type { PeerServerCounters, PeerServerDependencies, PeerServerOptions } from './served-calls.ts';
 

@@ -1,7 +1,7 @@
 /** The handlers for calls of peers, what they are told about a call, and the limits of what a node holds for its peers. */
 
 import type { Env } from '../env/env.ts';
-import type { GreetedPeersDependencies } from './greeted-peers.ts';
+import type { GreetedPeersDependencies } from './known-peers.ts';
 import type { CallName, CallOf, ReplyBody } from './peer-calls.ts';
 
 /** What is known of a call besides its content. */

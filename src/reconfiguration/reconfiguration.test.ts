@@ -1,10 +1,10 @@
 import { expect, test, vi } from 'vitest';
-import { ReconfiguringCluster } from '../../test/support/reconfiguring-cluster.ts';
+import { ReconfiguringCluster } from '../../test/support/clusters/reconfiguring-cluster.ts';
 import { nodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { replicaError } from '../peer-link/peer-calls.ts';
-import type { ChangeWish } from './administration.ts';
+import type { ChangeWish } from './admin/administration.ts';
 
 const [n1, n2, n4] = ['n1', 'n2', 'n4'].map(nodeId) as [
   ReturnType<typeof nodeId>,

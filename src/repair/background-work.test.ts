@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { BackgroundWork } from './background-work.ts';
 
 const options = { requestsInFlightMax: 100, bytesPerSecond: 1_000_000, keysPerSecond: 1_000, shareMin: 0.05 };

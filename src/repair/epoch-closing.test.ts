@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { type NodeId, nodeId, replicaId } from '../core/identity.ts';
-import { closedEpochsFormat } from '../storage/identity-format.ts';
+import { closedEpochsFormat } from '../storage/stores/identity-format.ts';
 import { EpochClosing } from './epoch-closing.ts';
 
 const peer = nodeId('b');

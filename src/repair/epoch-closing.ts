@@ -8,7 +8,7 @@ import { closeEpochs } from '../core/causality/closed-epochs.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import type { NodeId } from '../core/identity.ts';
 import { CompleteHistory, type ToldStore } from '../core/repair/complete-history.ts';
-import { closedEpochsFormat } from '../storage/identity-format.ts';
+import { closedEpochsFormat } from '../storage/stores/identity-format.ts';
 
 export interface EpochClosingDependencies {
   readonly self: NodeId;

@@ -3,10 +3,10 @@
  * differences.
  */
 
-import type { Throttle } from '../core/repair/throttle.ts';
+import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { Env } from '../env/env.ts';
-import type { AntiEntropy } from './comparison/anti-entropy.ts';
-import { type ComparisonCounts, noCounts } from './comparison/comparison-run.ts';
+import type { AntiEntropy } from './anti-entropy/anti-entropy.ts';
+import { type ComparisonCounts, noCounts } from './anti-entropy/exchange-run.ts';
 import type { OperationRun } from './operations.ts';
 import { slowerThrottle } from './slower-throttle.ts';
 

@@ -1,7 +1,7 @@
 /** A maximum rate that an operator asks for, in addition to the node's own. */
 
-import type { Throttle } from '../core/repair/throttle.ts';
-import { TokenBucket } from '../core/repair/token-bucket.ts';
+import type { Throttle } from '../core/rate-limit/throttle.ts';
+import { TokenBucket } from '../core/rate-limit/token-bucket.ts';
 import type { Env } from '../env/env.ts';
 
 /** Work that waits for its rate notices within this time that it was cancelled, or that the node is stopping. */

@@ -1,6 +1,6 @@
 /** A sum of record sizes that excludes deleted records, and drops each expiring record shortly after it expires. */
 
-import { decodeAgreedRecord, isAgreedRecord, mayGo } from '../core/linearizable/agreed-record-codec.ts';
+import { decodeAgreedRecord, isAgreedRecord, mayGo } from '../core/linearizable/linearizable-record-codec.ts';
 import { type Death, deathOfEncoded } from '../core/repair/tombstone.ts';
 
 const microsPerSecond = 1_000_000;

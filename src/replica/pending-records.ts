@@ -14,7 +14,7 @@ import type { PartitionId } from '../core/identity.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { EngineError } from '../storage/engine.ts';
-import type { StoredRead } from '../storage/record-store.ts';
+import type { StoredRead } from '../storage/stores/record-store.ts';
 import {
   CachedRecord,
   type HeldKey,

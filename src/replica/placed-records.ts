@@ -12,7 +12,7 @@ import { digest64 } from '../env/xxhash.ts';
 import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerAnswer, PeerCallHandlers } from '../peer-link/served-calls.ts';
-import type { AgreedRecords } from './agreed-records.ts';
+import type { AgreedRecords } from './linearizable-records.ts';
 import type { ReadRecord } from './pending-records.ts';
 import type { KnownWrite, MergedRecord, MergeOptions, PlacedKey, Replica } from './replica.ts';
 

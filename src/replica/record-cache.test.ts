@@ -7,7 +7,7 @@ import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import { updateState } from '../core/crdt/typed-state.ts';
 import { partitionId, replicaId } from '../core/identity.ts';
 import { EngineError } from '../storage/engine.ts';
-import type { StoredRead } from '../storage/record-store.ts';
+import type { StoredRead } from '../storage/stores/record-store.ts';
 import { PendingRecords, type Records } from './pending-records.ts';
 import { CachedRecord, RecordCache } from './record-cache.ts';
 

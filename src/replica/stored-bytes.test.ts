@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { type PartitionId, partitionId } from '../core/identity.ts';
 import { recordKeyOf } from '../core/layout/record-key.ts';
-import { absentSince } from '../core/linearizable/agreed-record.ts';
-import { encodeAgreedRecord } from '../core/linearizable/agreed-record-codec.ts';
+import { absentSince } from '../core/linearizable/linearizable-record.ts';
+import { encodeAgreedRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../env/crc32.ts';
-import type { StoredRead } from '../storage/record-store.ts';
+import type { StoredRead } from '../storage/stores/record-store.ts';
 import { StoredBytes } from './stored-bytes.ts';
 
 const place = (bucket: string, key: string, partition: number) => ({

@@ -11,8 +11,8 @@
 
 import type { PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import type { Throttle } from '../core/repair/throttle.ts';
-import type { StoredRead } from '../storage/record-store.ts';
+import type { Throttle } from '../core/rate-limit/throttle.ts';
+import type { StoredRead } from '../storage/stores/record-store.ts';
 import { ExpiringBytes } from './expiring-bytes.ts';
 import type { RecordPlace } from './record-cache.ts';
 

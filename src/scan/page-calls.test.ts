@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
-import { unthrottled } from '../core/repair/throttle.ts';
+import { unthrottled } from '../core/rate-limit/throttle.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { Hello, ScanPartition } from '../gen/kindred/peer/v1/peer.ts';
 import { OwnPages, PeerPages, pageCalls } from './page-calls.ts';

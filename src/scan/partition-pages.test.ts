@@ -1,9 +1,9 @@
 import { crc32 } from 'node:zlib';
 import { expect, test, vi } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { partitionId, replicaId } from '../core/identity.ts';
-import { unthrottled } from '../core/repair/throttle.ts';
+import { unthrottled } from '../core/rate-limit/throttle.ts';
 import { isInRange } from '../core/scan/key-range.ts';
 import {
   ReplicaError_Kind,
@@ -13,7 +13,7 @@ import {
 } from '../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
-import type { StoredEntry } from '../storage/record-store.ts';
+import type { StoredEntry } from '../storage/stores/record-store.ts';
 import { PeerPages, pageCalls } from './page-calls.ts';
 import { type PagesRequest, type PartitionPage, PartitionPages } from './partition-pages.ts';
 

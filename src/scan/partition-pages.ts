@@ -2,13 +2,13 @@
 
 import { MalformedError } from '../core/binary.ts';
 import type { PartitionId } from '../core/identity.ts';
-import type { Throttle } from '../core/repair/throttle.ts';
+import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { ListedPage, ListedRecord } from '../core/scan/joined-pages.ts';
 import type { RecordRange } from '../core/scan/key-range.ts';
 import { isLiveRecord } from '../core/scan/live-record.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
-import type { StoredBlock, StoredEntry, StoredRead } from '../storage/record-store.ts';
+import type { StoredBlock, StoredEntry, StoredRead } from '../storage/stores/record-store.ts';
 
 /** What to list of a partition. */
 export interface PageRequest {

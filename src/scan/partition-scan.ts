@@ -10,11 +10,11 @@ import { type AnswerGroup, mostAnswers } from '../core/coordinator/consistency-l
 import { OperationError, type ReplicaFailure } from '../core/coordinator/failure.ts';
 import { tooFewUp, unmetLevel } from '../core/coordinator/unmet-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
-import type { Throttle } from '../core/repair/throttle.ts';
+import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { firstOfGroups } from '../core/scan/first-of-groups.ts';
 import { joinPages } from '../core/scan/joined-pages.ts';
 import { lastOfThrough, orderOf, type RecordRange, rangeThrough } from '../core/scan/key-range.ts';
-import { nearestHomes } from '../core/scan/nearest-homes.ts';
+import { nearestHomes } from '../core/scan/nearest-replicas.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
 import type { PageClient } from './page-client.ts';

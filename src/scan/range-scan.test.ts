@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { nodeId } from '../core/identity.ts';
-import { unthrottled } from '../core/repair/throttle.ts';
+import { unthrottled } from '../core/rate-limit/throttle.ts';
 import type { PartitionScanDependencies } from './partition-scan.ts';
 import { type FoundKeys, scanRange, scanStart } from './range-scan.ts';
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { ControlledEngine } from '../../test/support/controlled-engine.ts';
+import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { type DataStore, openDataStore } from './data-store.ts';

@@ -2,17 +2,17 @@
 
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
-import { ComparisonStore } from './comparison-store.ts';
+import { ComparisonStore } from './stores/exchange-store.ts';
 import type { EngineError, EngineKind, OpenEngine, StorageEngine } from './engine.ts';
-import { type CommittedBatch, GroupCommit } from './group-commit.ts';
-import { type HintStore, openHintStore } from './hint-store.ts';
-import { IdentityError, type IdentityOptions } from './identity-format.ts';
-import { type IdentityStore, openIdentityStore } from './identity-store.ts';
-import { hasForgottenPromises, openPromiseStore, type PromiseStore } from './promise-store.ts';
-import { RecordStore } from './record-store.ts';
-import { type SetAside, setDirectoryAside } from './set-aside.ts';
-import { openTombstoneStore, type TombstoneStore } from './tombstone-store.ts';
-import { TreeStore } from './tree-store.ts';
+import { type CommittedBatch, GroupCommit } from './engines/group-commit.ts';
+import { type HintStore, openHintStore } from './stores/hint-store.ts';
+import { IdentityError, type IdentityOptions } from './stores/identity-format.ts';
+import { type IdentityStore, openIdentityStore } from './stores/identity-store.ts';
+import { hasForgottenPromises, openPromiseStore, type PromiseStore } from './stores/promise-store.ts';
+import { RecordStore } from './stores/record-store.ts';
+import { type SetAside, setDirectoryAside } from './data-directory/quarantine.ts';
+import { openTombstoneStore, type TombstoneStore } from './stores/tombstone-store.ts';
+import { TreeStore } from './stores/tree-store.ts';
 
 export interface DataStoreDependencies {
   readonly env: Env;

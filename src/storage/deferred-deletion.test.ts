@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { DeferredDeletion } from './deferred-deletion.ts';
-import { openLsmEngine } from './lsm.ts';
+import { openLsmEngine } from './engines/lsm/lsm.ts';
 
 let folder: string;
 let ticks: (() => void)[];

@@ -31,7 +31,7 @@ export interface EntryBlock {
   readonly entries: readonly (readonly [Uint8Array, Uint8Array])[];
 }
 
-/** Tells a directory from its copies. directory-mark.ts explains how, and what cannot be told. */
+/** Tells a directory from its copies. directory-marker.ts explains how, and what cannot be told. */
 export interface DirectoryMark {
   /** The marks that the directory had when it was opened. A copy has none that its store knows. */
   readonly found: readonly string[];

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { brokenDisk, ControlledEngine } from '../../test/support/controlled-engine.ts';
+import { brokenDisk, ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
 import { systemEnv } from '../env/system-env.ts';
-import { GroupCommit } from './group-commit.ts';
+import { GroupCommit } from './engines/group-commit.ts';
 import { removeRange } from './remove-range.ts';
 
 const nameOf = (at: number) => Buffer.from(`key-${String(at).padStart(5, '0')}`);

@@ -4,7 +4,7 @@
  */
 
 import type { KeyRange, StorageEngine } from './engine.ts';
-import type { GroupCommit } from './group-commit.ts';
+import type { GroupCommit } from './engines/group-commit.ts';
 
 /**
  * The removals that are awaited together. Several ranges are removed at the same time, and a batch of thousands would delay

@@ -5,9 +5,9 @@ import { decideLayout, type Ownership } from '../core/layout/written-layout.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { loadHash64 } from '../env/xxhash.ts';
 import type { StorageEngine } from './engine.ts';
-import { type IdentityStore, openIdentityStore } from './identity-store.ts';
-import { openMemoryEngine } from './memory.ts';
-import { RecordStore } from './record-store.ts';
+import { type IdentityStore, openIdentityStore } from './stores/identity-store.ts';
+import { openMemoryEngine } from './engines/memory.ts';
+import { RecordStore } from './stores/record-store.ts';
 
 const env = systemEnv();
 let hash: Awaited<ReturnType<typeof loadHash64>>;

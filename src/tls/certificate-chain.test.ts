@@ -3,8 +3,8 @@
 import { X509Certificate } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { afterEach, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest';
-import { TestCredentials } from '../../test/support/test-authority.ts';
-import { type ChainCertificate, chainCertificate, pemVariants } from '../../test/support/test-chain.ts';
+import { TestCredentials } from '../../test/support/tls/test-authority.ts';
+import { type ChainCertificate, chainCertificate, pemVariants } from '../../test/support/tls/test-chain.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { createLogger } from '../observe/log.ts';
 import { Certificates } from './certificates.ts';

@@ -1,7 +1,7 @@
 import { mkdirSync, renameSync, symlinkSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
-import { TestAuthority, TestCredentials } from '../../test/support/test-authority.ts';
+import { TestAuthority, TestCredentials } from '../../test/support/tls/test-authority.ts';
 import { impostorProblem } from '../core/tls/node-name.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { createLogger } from '../observe/log.ts';

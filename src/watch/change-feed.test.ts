@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { ChangeFeed, type ChangesQuestion, type FoundChanges } from './change-feed.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';

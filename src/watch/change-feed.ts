@@ -6,7 +6,7 @@
 
 import { type PartitionId, partitionId } from '../core/identity.ts';
 import { ChangeLog } from '../core/watch/change-log.ts';
-import { type ComparedHome, ComparedHomes } from '../core/watch/compared-homes.ts';
+import { type ComparedHome, ComparedHomes } from '../core/watch/compared-replicas.ts';
 import type { LogPlace } from '../core/watch/resume-point.ts';
 import { ChangeWaits, isWatched, type WatchedKeys } from '../core/watch/watched-keys.ts';
 import type { Env, Timer } from '../env/env.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
-import { scriptedHomes } from '../../test/support/scripted-homes.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { scriptedHomes } from '../../test/support/fakes/scripted-replicas.ts';
 import { nodeId } from '../core/identity.ts';
 import { allKeys, recordRangeOf } from '../core/scan/key-range.ts';
 import { FollowedPlans } from './followed-plan.ts';

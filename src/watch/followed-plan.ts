@@ -3,7 +3,7 @@
 import type { Crc32 } from '../core/binary.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import { chooseHomes, planOf, planSum } from '../core/watch/followed-homes.ts';
+import { chooseHomes, planOf, planSum } from '../core/watch/followed-replicas.ts';
 import { moveWatch } from '../core/watch/moved-watch.ts';
 import type { LogPlace, ResumePoint } from '../core/watch/resume-point.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
-import { passUntil } from '../../test/support/scripted-homes.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { passUntil } from '../../test/support/fakes/scripted-replicas.ts';
 import { type NodeId, nodeId, partitionId } from '../core/identity.ts';
 import { ChangeFeed } from './change-feed.ts';
 import { SettledChanges } from './settled-changes.ts';

@@ -10,8 +10,8 @@
 
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
-import type { ComparedHome } from '../core/watch/compared-homes.ts';
-import { othersNeeded } from '../core/watch/followed-homes.ts';
+import type { ComparedHome } from '../core/watch/compared-replicas.ts';
+import { othersNeeded } from '../core/watch/followed-replicas.ts';
 import type { Env } from '../env/env.ts';
 import type { ChangeFeed, ChangesQuestion } from './change-feed.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';

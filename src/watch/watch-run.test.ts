@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { FakeEnv } from '../../test/support/fake-env.ts';
-import { type HomesScript, passUntil, scriptedHomes } from '../../test/support/scripted-homes.ts';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { type HomesScript, passUntil, scriptedHomes } from '../../test/support/fakes/scripted-replicas.ts';
 import { allKeys, recordRangeOf } from '../core/scan/key-range.ts';
 import type { ResumePoint } from '../core/watch/resume-point.ts';
 import { FollowChanges_Step as Step } from '../gen/kindred/peer/v1/peer.ts';

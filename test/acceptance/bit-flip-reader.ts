@@ -11,8 +11,8 @@ import { mapKeyOf } from '../../src/core/bytes.ts';
 import { partitionId } from '../../src/core/identity.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { EngineError, type EngineKind } from '../../src/storage/engine.ts';
-import { openEngine } from '../../src/storage/open-engine.ts';
-import { RecordStore } from '../../src/storage/record-store.ts';
+import { openEngine } from '../../src/storage/engines/open-engine.ts';
+import { RecordStore } from '../../src/storage/stores/record-store.ts';
 
 export interface Flip {
   readonly file: string;

@@ -15,9 +15,9 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { partitionId } from '../../src/core/identity.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import type { EngineKind } from '../../src/storage/engine.ts';
-import { openEngine } from '../../src/storage/open-engine.ts';
-import { RecordStore } from '../../src/storage/record-store.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { openEngine } from '../../src/storage/engines/open-engine.ts';
+import { RecordStore } from '../../src/storage/stores/record-store.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { Flip, FlipOutcome, ReaderOrder } from './bit-flip-reader.ts';
 
 const flipCount = Number(process.env['KINDRED_BIT_FLIPS'] ?? 60);

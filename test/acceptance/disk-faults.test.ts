@@ -13,8 +13,8 @@ import { crc32 } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { systemEnv } from '../../src/env/system-env.ts';
 import type { EngineKind } from '../../src/storage/engine.ts';
-import { openEngine } from '../../src/storage/open-engine.ts';
-import { RecordStore } from '../../src/storage/record-store.ts';
+import { openEngine } from '../../src/storage/engines/open-engine.ts';
+import { RecordStore } from '../../src/storage/stores/record-store.ts';
 import { keyOf, recordOf, type WriterReport, writerPartition } from './faulty-disk-writer.ts';
 
 const run = promisify(execFile);

@@ -4,7 +4,7 @@
  */
 
 import type { EngineKind } from '../../src/storage/engine.ts';
-import { openEngine } from '../../src/storage/open-engine.ts';
+import { openEngine } from '../../src/storage/engines/open-engine.ts';
 import { openApart } from './open-apart.ts';
 
 export interface EngineProcessOrder {

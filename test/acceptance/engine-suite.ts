@@ -14,10 +14,10 @@ import type {
   OpenEngine,
   StorageEngine,
 } from '../../src/storage/engine.ts';
-import { entryBlocks } from '../../src/storage/entry-blocks.ts';
-import { GroupCommit } from '../../src/storage/group-commit.ts';
+import { entryBlocks } from '../../src/storage/stores/entry-blocks.ts';
+import { GroupCommit } from '../../src/storage/engines/group-commit.ts';
 import { removeRange } from '../../src/storage/remove-range.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { bytes, collect, plain, put, remove, text } from './engine-entries.ts';
 import { persistenceSuite } from './persistence-suite.ts';
 

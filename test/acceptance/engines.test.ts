@@ -1,4 +1,4 @@
-import { openEngine } from '../../src/storage/open-engine.ts';
+import { openEngine } from '../../src/storage/engines/open-engine.ts';
 import { engineSuite } from './engine-suite.ts';
 import { openApart } from './open-apart.ts';
 

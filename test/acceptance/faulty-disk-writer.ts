@@ -7,8 +7,8 @@ import { crc32 } from 'node:zlib';
 import { type PartitionId, partitionId } from '../../src/core/identity.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { EngineError, type EngineKind } from '../../src/storage/engine.ts';
-import { openEngine } from '../../src/storage/open-engine.ts';
-import { RecordStore } from '../../src/storage/record-store.ts';
+import { openEngine } from '../../src/storage/engines/open-engine.ts';
+import { RecordStore } from '../../src/storage/stores/record-store.ts';
 
 export type WriterReport =
   | { readonly kind: 'acknowledged'; readonly number: number }

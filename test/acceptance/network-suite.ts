@@ -4,10 +4,10 @@
  */
 
 import { frameStreams } from './network/frame-streams.ts';
-import { greetings } from './network/greetings.ts';
+import { greetings } from './network/handshakes.ts';
 import { type NetworkHarness, networkBed } from './network/network-bed.ts';
 import { peerLinks } from './network/peer-links.ts';
-import { refusedCalls } from './network/refused-calls.ts';
+import { refusedCalls } from './network/rejected-calls.ts';
 
 export function networkSuite(name: string, open: () => Promise<NetworkHarness>): void {
   const bed = networkBed(open);

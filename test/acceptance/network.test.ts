@@ -6,9 +6,9 @@ import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { GrpcNetwork } from '../../src/peer-link/grpc-network.ts';
 import type { PeerSockets } from '../../src/peer-link/peer-sockets.ts';
-import { FakeEnv } from '../support/fake-env.ts';
-import { secureTestSockets } from '../support/secure-test-sockets.ts';
-import { TestAuthority } from '../support/test-authority.ts';
+import { FakeEnv } from '../support/fakes/fake-env.ts';
+import { secureTestSockets } from '../support/tls/secure-test-sockets.ts';
+import { TestAuthority } from '../support/tls/test-authority.ts';
 import type { NetworkHarness, Route } from './network/network-bed.ts';
 import { networkSuite } from './network-suite.ts';
 

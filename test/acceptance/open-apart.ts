@@ -1,6 +1,6 @@
 import type { OpenEngine } from '../../src/storage/engine.ts';
-import { openLsmEngine } from '../../src/storage/lsm.ts';
-import { openEngine } from '../../src/storage/open-engine.ts';
+import { openLsmEngine } from '../../src/storage/engines/lsm/lsm.ts';
+import { openEngine } from '../../src/storage/engines/open-engine.ts';
 
 /** An LSM with all values in files of their own. These are so small that they are collected all the time. */
 export const openApart: OpenEngine = async (options) => {

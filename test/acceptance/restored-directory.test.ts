@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { nodeId } from '../../src/core/identity.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { openDataStore } from '../../src/storage/data-store.ts';
-import { openEngine } from '../../src/storage/open-engine.ts';
+import { openEngine } from '../../src/storage/engines/open-engine.ts';
 
 /** What one run of a store says of itself. */
 interface Run {

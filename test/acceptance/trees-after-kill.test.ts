@@ -6,10 +6,10 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { openLsmEngine } from '../../src/storage/lsm.ts';
-import { TreeNode } from '../support/tree-node.ts';
+import { openLsmEngine } from '../../src/storage/engines/lsm/lsm.ts';
+import { TreeNode } from '../support/services/tree-node.ts';
 
-const script = join(import.meta.dirname, '../support/tree-writer-process.ts');
+const script = join(import.meta.dirname, '../support/services/tree-writer-process.ts');
 const kills = 6;
 
 test('after a kill the stored trees are true, and the others are made again', async () => {

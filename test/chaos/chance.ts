@@ -1,6 +1,6 @@
 /** Choices of a chaos run. */
 
-import type { SeededRandom } from '../support/seeded-random.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 /** So many different ones of the items, in random order. */
 export function pickSome<Item>(items: readonly Item[], count: number, random: SeededRandom): readonly Item[] {

@@ -3,7 +3,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { RealNode, until } from '../support/real-cluster.ts';
+import { RealNode, until } from '../support/clusters/real-cluster.ts';
 import { workloadBuckets } from '../workload/workload-buckets.ts';
 import { type DiskKind, type LoopDisk, loopDisk, plainDisk, type SmallDisk, smallDisk } from './disks.ts';
 import type { ChaosNetwork } from './network.ts';

@@ -4,7 +4,7 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { KeyHistory } from '../checkers/history.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { CHAOS_CLUSTER_ID, CHAOS_PORTS, ChaosCluster } from './chaos-cluster.ts';
 import { ChaosLoad, type Findings, type LoadCounts } from './chaos-load.ts';

@@ -2,7 +2,7 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { until } from '../support/real-cluster.ts';
+import { until } from '../support/clusters/real-cluster.ts';
 import { pathOf } from './program.ts';
 import type { RunDirectory } from './run-directory.ts';
 

@@ -3,7 +3,7 @@
  * only. Prove that it works: look at the throughput while it lasts, and remove the defence that it tests.
  */
 
-import type { SeededRandom } from '../support/seeded-random.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { ChaosCluster } from './chaos-cluster.ts';
 import { diskFaults } from './disk-faults.ts';
 import type { DiskKind } from './disks.ts';

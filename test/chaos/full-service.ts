@@ -1,7 +1,7 @@
 /** Full service: every node takes writes and reads at QUORUM, for every key. */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { pause } from './program.ts';
 
 /** Spread over the ring: with five nodes and three copies there are ten sets of replicas, and each holds some. */

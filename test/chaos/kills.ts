@@ -3,8 +3,8 @@
  * by clients that go to another node at once.
  */
 
-import { AvailabilityProbe } from '../support/availability-probe.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import { AvailabilityProbe } from '../support/clusters/availability-probe.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import type { ChaosCluster } from './chaos-cluster.ts';
 
 interface Kill {

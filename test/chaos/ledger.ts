@@ -4,7 +4,7 @@
  */
 
 import type { Env } from '../../src/env/env.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { ClientCalls } from '../workload/client-calls.ts';
 import type { ClientTransport } from '../workload/client-transport.ts';
 import type { HistoryRecorder } from '../workload/history-recorder.ts';

@@ -9,7 +9,7 @@
 
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
-import type { SeededRandom } from '../support/seeded-random.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { allLinks, type ChaosNetwork, type DirectedLink } from './network.ts';
 import type { RunDirectory } from './run-directory.ts';
 

@@ -4,7 +4,7 @@
  */
 
 import type { ClientPlan, ClientProfile, KeyName } from '../simulation/plan/seed-plan.ts';
-import type { SeededRandom } from '../support/seeded-random.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 
 const usualPauseMs = 15;

@@ -3,7 +3,7 @@
 import { Version } from '../../src/gen/kindred/v1/types.ts';
 import type { ClockEntries, ReplicaState } from '../checkers/history.ts';
 import type { KeyName } from '../simulation/plan/seed-plan.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { seenVersion } from '../workload/history-recorder.ts';
 
 const timeoutMs = 5_000;

@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import { SERVER_EXIT } from '../../src/cli/exit-code.ts';
 import type { ReplicaView } from '../../src/gen/kindred/v1/diagnostic.ts';
 import { ConsistencyLevel, type Version } from '../../src/gen/kindred/v1/types.ts';
-import { RealCluster, type RealNode, until } from '../support/real-cluster.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 export interface FlipRoundsOptions {
   readonly engine: 'lsm' | 'btree';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { root } from '../../tools/command.ts';
 import { freePorts } from '../../tools/free-ports.ts';
-import { Conversation } from '../support/conversation.ts';
+import { Conversation } from '../support/docs/conversation.ts';
 import { configurationOf, imageSettings, parseDeployed, readDeployed } from './tools.ts';
 
 interface Service {

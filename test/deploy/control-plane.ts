@@ -10,7 +10,7 @@ import { vi } from 'vitest';
 import { request } from '../../deploy/helm/controller/request.ts';
 import { root } from '../../tools/command.ts';
 import { freePorts } from '../../tools/free-ports.ts';
-import { Conversation } from '../support/conversation.ts';
+import { Conversation } from '../support/docs/conversation.ts';
 
 /** Runs a Bash command in the root of the repository and returns its standard output. Rejects if the command fails. */
 export type Shell = (command: string) => Promise<string>;

@@ -10,7 +10,7 @@ import { parse, stringify } from 'yaml';
 import type { Metadata, Pod } from '../../deploy/helm/controller/kubernetes.ts';
 import { request } from '../../deploy/helm/controller/request.ts';
 import { freePorts } from '../../tools/free-ports.ts';
-import { Conversation } from '../support/conversation.ts';
+import { Conversation } from '../support/docs/conversation.ts';
 import type { ControlPlane } from './control-plane.ts';
 import { imageSettings } from './tools.ts';
 

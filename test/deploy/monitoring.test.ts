@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { stringify } from 'yaml';
 import { root, runCommand } from '../../tools/command.ts';
-import { RealCluster } from '../support/real-cluster.ts';
+import { RealCluster } from '../support/clusters/real-cluster.ts';
 import { needProgram, parseDeployed } from './tools.ts';
 
 interface Alert {

@@ -45,7 +45,7 @@ export const engine: unknown = [open, config, log];
 `,
   'src/layout/owner.ts': `import { config } from '../config/config.ts';\n\nexport const owner: unknown = config;\n`,
   'src/tls/gate.ts': `import { config } from '../config/config.ts';\nimport { log } from '../observe/log.ts';\n\nexport const gate: unknown = [config, log];\n`,
-  'src/client-port/server.ts': `import { config } from '../config/config.ts';
+  'src/grpc-server/server.ts': `import { config } from '../config/config.ts';
 import { service } from '../gen/kv.ts';
 import { gate } from '../tls/gate.ts';
 
@@ -63,9 +63,9 @@ export async function read(): Promise<unknown> {
   'src/replica/replica.ts': `import { engine } from '../storage/engine.ts';\n\nexport const replica: unknown = engine;\n`,
   'src/membership/gossip.ts': `import { now } from '../env/env.ts';\n\nexport const gossip: unknown = now;\n`,
   'src/repair/hints/hints.ts': `import { engine } from '../../storage/engine.ts';\n\nexport const hints: unknown = engine;\n`,
-  'src/repair/comparison/trees.ts': `import { engine } from '../../storage/engine.ts';\n\nexport const trees: unknown = engine;\n`,
+  'src/repair/anti-entropy/trees.ts': `import { engine } from '../../storage/engine.ts';\n\nexport const trees: unknown = engine;\n`,
   'src/repair/tombstones/judge.ts': `import { trees } from '../comparison/trees.ts';\n\nexport const judge: unknown = trees;\n`,
-  'src/api/get.ts': `import { server } from '../client-port/server.ts';
+  'src/api/get.ts': `import { server } from '../grpc-server/server.ts';
 import { read } from '../coordinator/reader.ts';
 
 export const get: unknown = [read, server];

@@ -7,7 +7,7 @@
  */
 
 import { parseArgs } from 'node:util';
-import { RealCluster } from '../support/real-cluster.ts';
+import { RealCluster } from '../support/clusters/real-cluster.ts';
 import { runFuzz } from './wire-fuzz.ts';
 
 const { values } = parseArgs({

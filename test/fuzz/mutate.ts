@@ -1,6 +1,6 @@
 /** Damage to bytes, of the kinds that protobuf decoders meet: flips, cuts, repeats, and varints that lie. */
 
-import type { SeededRandom } from '../support/seeded-random.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { bytesOf } from './valid-requests.ts';
 
 /** One to four changes to `message`. */

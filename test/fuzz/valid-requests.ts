@@ -11,7 +11,7 @@ import { TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts'
 import type { ReadOptions, WriteOptions } from '../../src/gen/kindred/v1/types.ts';
 import { WatchServiceDefinition } from '../../src/gen/kindred/v1/watch.ts';
 
-import type { SeededRandom } from '../support/seeded-random.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 /** One request as it goes on the wire. */
 export interface ValidRequest {

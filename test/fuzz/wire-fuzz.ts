@@ -16,8 +16,8 @@ import {
   frameTypes,
   grpcMessage,
   preface,
-} from '../support/raw-http2.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+} from '../support/grpc/raw-http2.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { mutate } from './mutate.ts';
 import { bytesOf, fuzzedPaths, validRequest } from './valid-requests.ts';
 

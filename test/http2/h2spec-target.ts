@@ -8,7 +8,7 @@
  */
 
 import { type AddressInfo, createServer } from 'node:net';
-import { UploadBudget } from '../../src/core/client-port/upload-window.ts';
+import { UploadBudget } from '../../src/core/admission/upload-window.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { encodeFields } from '../../src/http2/hpack-encoder.ts';
 import { ServerConnection } from '../../src/http2/server-connection.ts';

@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseConfig } from '../../src/config/parse-config.ts';
 import { root } from '../../tools/command.ts';
-import { PageExamples } from '../support/page-examples.ts';
-import { transcriptOf } from '../support/transcript.ts';
+import { PageExamples } from '../support/docs/page-examples.ts';
+import { transcriptOf } from '../support/docs/transcript.ts';
 
 const page = readFileSync(join(root, 'docs/operating/access-control.md'), 'utf8');
 let examples: PageExamples;

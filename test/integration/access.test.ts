@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { Client } from '../../clients/typescript/src/index.ts';
-import { type LocalNodes, startLocalNodes } from '../support/local-nodes.ts';
-import { type CommandResult, runCommandLine } from '../support/scripted-node.ts';
+import { type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { type CommandResult, runCommandLine } from '../support/fakes/scripted-node.ts';
 
 /** One copy of each key, so that most writes are passed on to another node. */
 const buckets = [{ name: 'default', replication: 1 }];

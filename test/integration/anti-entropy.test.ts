@@ -8,10 +8,10 @@
 import { createClient } from 'nice-grpc';
 import { expect, test } from 'vitest';
 import { runKindred } from '../../src/cli/program.ts';
-import { processTerminal, type Terminal } from '../../src/cli/terminal.ts';
+import { processTerminal, type Terminal } from '../../src/cli/output/terminal.ts';
 import { OperationServiceDefinition } from '../../src/gen/kindred/v1/operation.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { RealCluster, type RealNode, until } from '../support/real-cluster.ts';
+import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
 const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 const intervalMs = 300;

@@ -9,8 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { root } from '../../tools/command.ts';
-import { PageExamples } from '../support/page-examples.ts';
-import { transcriptOf } from '../support/transcript.ts';
+import { PageExamples } from '../support/docs/page-examples.ts';
+import { transcriptOf } from '../support/docs/transcript.ts';
 
 const steps = ['backup.md', 'import.md'].flatMap((page) =>
   transcriptOf(readFileSync(join(root, 'docs/operating', page), 'utf8')).map((step) => ({ page, ...step })),

@@ -10,10 +10,10 @@ import { partitionId } from '../../src/core/identity.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { Node } from '../../src/node/node.ts';
 import type { EngineKind } from '../../src/storage/engine.ts';
-import { openEngine } from '../../src/storage/open-engine.ts';
-import { RecordStore } from '../../src/storage/record-store.ts';
+import { openEngine } from '../../src/storage/engines/open-engine.ts';
+import { RecordStore } from '../../src/storage/stores/record-store.ts';
 import { freePorts } from '../../tools/free-ports.ts';
-import { Conversation } from '../support/conversation.ts';
+import { Conversation } from '../support/docs/conversation.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'kindred-layout-'));
 const servers: Conversation[] = [];

@@ -3,13 +3,13 @@
 import { afterEach, expect, test } from 'vitest';
 import { parseConfig } from '../../src/config/parse-config.ts';
 import { nodeId } from '../../src/core/identity.ts';
-import type { ChangeStep } from '../../src/core/layout/cluster-map.ts';
+import type { ChangeStep } from '../../src/core/cluster-map/cluster-map.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
-import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
-import { type ComparisonOutcome, noCounts } from '../../src/repair/comparison/comparison-run.ts';
-import { until } from '../support/real-cluster.ts';
+import { type NodeParts, wireNode } from '../../src/node/wiring/wiring.ts';
+import { type ComparisonOutcome, noCounts } from '../../src/repair/anti-entropy/exchange-run.ts';
+import { until } from '../support/clusters/real-cluster.ts';
 
 const names = ['n1', 'n2', 'n3', 'n4'];
 const leaving = nodeId('n4');

@@ -4,7 +4,7 @@ import { PassThrough } from 'node:stream';
 import { expect, test } from 'vitest';
 import { runKindred } from '../../src/cli/program.ts';
 import { BlindWrite, ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { RealCluster, type RealNode, until } from '../support/real-cluster.ts';
+import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
 const unavailable = 14;
 const keyOf = (name: string) => ({ bucket: '', key: Buffer.from(name) });

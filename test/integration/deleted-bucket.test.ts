@@ -4,8 +4,8 @@ import { createClient } from 'nice-grpc';
 import { expect, onTestFinished, test } from 'vitest';
 import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { type LocalNode, startLocalNodes } from '../support/local-nodes.ts';
-import { RealCluster, type RealNode, until } from '../support/real-cluster.ts';
+import { type LocalNode, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
 const failedPrecondition = 9;
 const notFound = 5;

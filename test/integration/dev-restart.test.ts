@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
-import { Conversation } from '../support/conversation.ts';
+import { Conversation } from '../support/docs/conversation.ts';
 
 /** Returns a function that starts `kindred dev`, always on the same folder and ports. */
 async function devFolder(nodes: number): Promise<(...flags: string[]) => Promise<Conversation>> {

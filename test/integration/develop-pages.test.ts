@@ -11,8 +11,8 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node
 import { delimiter, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { root, runCommand } from '../../tools/command.ts';
-import { PageExamples } from '../support/page-examples.ts';
-import { type TranscriptStep, transcriptOf } from '../support/transcript.ts';
+import { PageExamples } from '../support/docs/page-examples.ts';
+import { type TranscriptStep, transcriptOf } from '../support/docs/transcript.ts';
 
 interface Sample {
   readonly file: string;

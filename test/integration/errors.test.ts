@@ -3,8 +3,8 @@
 import { randomBytes } from 'node:crypto';
 import { Metadata } from 'nice-grpc';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
-import { reasonText } from '../../src/client-port/status.ts';
-import { codeText } from '../../src/client-port/status-code.ts';
+import { reasonText } from '../../src/grpc-server/status.ts';
+import { codeText } from '../../src/grpc-server/status-code.ts';
 import { replicaId } from '../../src/core/identity.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { LongRunning_State } from '../../src/gen/kindred/v1/operation.ts';
@@ -15,9 +15,9 @@ import {
   ErrorReason,
   WriteOutcome,
 } from '../../src/gen/kindred/v1/types.ts';
-import { type ClientFailure, type Clients, failureOf } from '../support/client-port.ts';
+import { type ClientFailure, type Clients, failureOf } from '../support/grpc/client-port.ts';
 import { contextTokens } from '../support/context-tokens.ts';
-import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/local-nodes.ts';
+import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 
 const key = { key: Buffer.from('k') };
 const value = { data: Buffer.from('x') };

@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Change } from '../../src/gen/kindred/v1/kv.ts';
 import { BlindWrite } from '../../src/gen/kindred/v1/types.ts';
-import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/local-nodes.ts';
-import { until } from '../support/real-cluster.ts';
-import { type CommandResult, runCommandLine } from '../support/scripted-node.ts';
+import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { until } from '../support/clusters/real-cluster.ts';
+import { type CommandResult, runCommandLine } from '../support/fakes/scripted-node.ts';
 
 const buckets = [
   { name: 'default' },

@@ -6,7 +6,7 @@ import { NodeState, TopologyServiceDefinition } from '../../src/gen/kindred/v1/t
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { acknowledgedMore } from '../crash/kill-rounds.ts';
 import { CrashWorkload } from '../support/crash-workload.ts';
-import { RealCluster, type RealNode, until } from '../support/real-cluster.ts';
+import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
 const { NODE_STATE_UP: up, NODE_STATE_SUSPECT: suspect, NODE_STATE_FAILED: failed } = NodeState;
 

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest';
 import { runFuzz } from '../fuzz/wire-fuzz.ts';
-import { RealCluster, type RealNode } from '../support/real-cluster.ts';
+import { RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 
 test('3,000 malformed calls and connections: defined answers, a living process, and proper calls still work', async () => {
   await using cluster = await RealCluster.start({ nodes: 1, engine: 'memory' });

@@ -3,9 +3,9 @@
 import { afterEach, expect, test } from 'vitest';
 import { parseConfig } from '../../src/config/parse-config.ts';
 import { softwareVersion } from '../../src/config/software-version.ts';
-import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
+import { type NodeParts, wireNode } from '../../src/node/wiring/wiring.ts';
 import { freePorts } from '../../tools/free-ports.ts';
-import { until } from '../support/real-cluster.ts';
+import { until } from '../support/clusters/real-cluster.ts';
 
 const running: NodeParts[] = [];
 

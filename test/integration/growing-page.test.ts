@@ -7,8 +7,8 @@
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PageExamples } from '../support/page-examples.ts';
-import { transcriptOf } from '../support/transcript.ts';
+import { PageExamples } from '../support/docs/page-examples.ts';
+import { transcriptOf } from '../support/docs/transcript.ts';
 
 const page = readFileSync(fileURLToPath(new URL('../../docs/operating/growing.md', import.meta.url)), 'utf8');
 const steps = transcriptOf(page);

@@ -7,7 +7,7 @@ import { createClient } from 'nice-grpc';
 import { expect, test } from 'vitest';
 import { NodeState, TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
 import { ConsistencyLevel, Handoff, type WriteReport } from '../../src/gen/kindred/v1/types.ts';
-import { RealCluster, type RealNode, until } from '../support/real-cluster.ts';
+import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
 const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 const hintsOnly = ['--set', 'anti_entropy.enabled=false', '--set', 'reads.repair_chance=0'];

@@ -2,9 +2,9 @@
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { BlindWrite } from '../../src/gen/kindred/v1/types.ts';
-import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/local-nodes.ts';
-import { until } from '../support/real-cluster.ts';
-import { type CommandResult, runCommandLine } from '../support/scripted-node.ts';
+import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { until } from '../support/clusters/real-cluster.ts';
+import { type CommandResult, runCommandLine } from '../support/fakes/scripted-node.ts';
 
 const buckets = [
   ...['default', 'source', 'copy', 'table', 'failover'].map((name) => ({ name })),

@@ -5,8 +5,8 @@
  */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { AvailabilityProbe } from '../support/availability-probe.ts';
-import { RealCluster, type RealNode, until } from '../support/real-cluster.ts';
+import { AvailabilityProbe } from '../support/clusters/availability-probe.ts';
+import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
 /** What operators are promised is 2 s, on a machine that is not busy with other tests. */
 const unavailableMsMax = 6_000;

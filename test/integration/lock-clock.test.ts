@@ -2,8 +2,8 @@
 
 import { expect, onTestFinished, test } from 'vitest';
 import { systemEnv } from '../../src/env/system-env.ts';
-import { type LocalNode, startLocalNodes } from '../support/local-nodes.ts';
-import { until } from '../support/real-cluster.ts';
+import { type LocalNode, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { until } from '../support/clusters/real-cluster.ts';
 
 test('a clock step neither frees a held lock nor keeps an abandoned one', async () => {
   const env = systemEnv();

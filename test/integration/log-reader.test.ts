@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, afterEach, expect, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
-import { clientsOf } from '../support/client-port.ts';
+import { clientsOf } from '../support/grpc/client-port.ts';
 
 const main = fileURLToPath(new URL('../../src/main.ts', import.meta.url));
 const folder = mkdtempSync(join(tmpdir(), 'kindred-log-reader-'));

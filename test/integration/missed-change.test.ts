@@ -6,8 +6,8 @@ import { nodeId } from '../../src/core/identity.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
-import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
-import { ControlledEngine } from '../support/controlled-engine.ts';
+import { type NodeParts, wireNode } from '../../src/node/wiring/wiring.ts';
+import { ControlledEngine } from '../support/fakes/controlled-engine.ts';
 
 /** Its content outlives the node. */
 class Disk extends ControlledEngine {

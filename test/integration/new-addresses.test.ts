@@ -2,7 +2,7 @@
 
 import { expect, test, vi } from 'vitest';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { MovingCluster, newPlace, newPlaces, patience } from '../support/moving-cluster.ts';
+import { MovingCluster, newPlace, newPlaces, patience } from '../support/clusters/moving-cluster.ts';
 
 const all = ['n1', 'n2', 'n3'];
 const value = { data: Buffer.from('paid'), contentType: '', metadata: {} };

@@ -5,9 +5,9 @@ import { parseConfig } from '../../src/config/parse-config.ts';
 import { nodeId } from '../../src/core/identity.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
-import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
+import { type NodeParts, wireNode } from '../../src/node/wiring/wiring.ts';
 import type { StorageEngine } from '../../src/storage/engine.ts';
-import { openMemoryEngine } from '../../src/storage/memory.ts';
+import { openMemoryEngine } from '../../src/storage/engines/memory.ts';
 
 let network: MemoryNetwork;
 let nodes: NodeParts[];

@@ -1,8 +1,8 @@
 /** Numbers that don't fit into a protobuf field are rejected with a message. They must not crash a command. */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { type LocalNodes, startLocalNodes } from '../support/local-nodes.ts';
-import { runCommandLine } from '../support/scripted-node.ts';
+import { type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { runCommandLine } from '../support/fakes/scripted-node.ts';
 
 let cluster: LocalNodes;
 

@@ -6,8 +6,8 @@
 
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { PageExamples } from '../support/page-examples.ts';
-import { transcriptOf } from '../support/transcript.ts';
+import { PageExamples } from '../support/docs/page-examples.ts';
+import { transcriptOf } from '../support/docs/transcript.ts';
 
 const data = '/tmp/kindred-recovery';
 let examples: PageExamples;

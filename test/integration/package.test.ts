@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { root, runCommand } from '../../tools/command.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
-import { Conversation } from '../support/conversation.ts';
+import { Conversation } from '../support/docs/conversation.ts';
 
 const run = promisify(execFile);
 const folder = mkdtempSync(join(tmpdir(), 'kindred-package-'));

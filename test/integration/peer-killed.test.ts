@@ -5,8 +5,8 @@ import { once } from 'node:events';
 import { afterEach, expect, test } from 'vitest';
 import { systemEnv } from '../../src/env/system-env.ts';
 import type { Hello } from '../../src/gen/kindred/peer/v1/peer.ts';
-import { Heartbeat } from '../../src/membership/heartbeat.ts';
-import { AccrualLiveness } from '../../src/membership/liveness.ts';
+import { Heartbeat } from '../../src/membership/liveness/heartbeat.ts';
+import { AccrualLiveness } from '../../src/membership/liveness/liveness.ts';
 import { GrpcNetwork } from '../../src/peer-link/grpc-network.ts';
 import type { CallOutcome } from '../../src/peer-link/peer-calls.ts';
 import { PeerLink } from '../../src/peer-link/peer-link.ts';
@@ -17,7 +17,7 @@ afterEach(async () => {
 });
 
 async function startPeer(): Promise<{ child: ChildProcess; port: number }> {
-  const file = new URL('../support/peer-process.ts', import.meta.url).pathname;
+  const file = new URL('../support/clusters/peer-process.ts', import.meta.url).pathname;
   const child = spawn(process.execPath, [file], { stdio: ['ignore', 'pipe', 'inherit'] });
   closers.push(() => {
     child.kill('SIGKILL');

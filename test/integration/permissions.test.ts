@@ -21,7 +21,7 @@ import { KeyValueServiceDefinition } from '../../src/gen/kindred/v1/kv.ts';
 import { OperationServiceDefinition } from '../../src/gen/kindred/v1/operation.ts';
 import { TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
 import { WatchServiceDefinition } from '../../src/gen/kindred/v1/watch.ts';
-import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/local-nodes.ts';
+import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 
 const key = { bucket: '', key: Buffer.from('k') };
 const value = { data: Buffer.from('x') };

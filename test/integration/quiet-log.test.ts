@@ -1,7 +1,7 @@
 /** What an operator does on purpose is no reason for a warning. What happens unasked is one. */
 
 import { expect, test } from 'vitest';
-import { RealCluster, type RealNode, until } from '../support/real-cluster.ts';
+import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
 function warnings(node: RealNode): readonly string[] {
   const lines = node.log.split('\n').filter((line) => line !== '');

@@ -10,9 +10,9 @@ import { nodeId } from '../../src/core/identity.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import type { FrameStream, PeerChannel } from '../../src/env/network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
-import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
+import { type NodeParts, wireNode } from '../../src/node/wiring/wiring.ts';
 import { createLogger } from '../../src/observe/log.ts';
-import { ControlledEngine } from '../support/controlled-engine.ts';
+import { ControlledEngine } from '../support/fakes/controlled-engine.ts';
 
 const ports = { n1: 7501, n2: 7502 };
 const patience = { timeout: 20_000, interval: 20 };

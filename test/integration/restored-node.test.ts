@@ -12,7 +12,7 @@ import type { Bucket } from '../../src/core/layout/bucket.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
-import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
+import { type NodeParts, wireNode } from '../../src/node/wiring/wiring.ts';
 
 const names = ['n1', 'n2', 'n3'] as const;
 type Name = (typeof names)[number];

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
-import { type LocalNode, startLocalNodes } from '../support/local-nodes.ts';
+import { type LocalNode, startLocalNodes } from '../support/clusters/local-nodes.ts';
 
 const main = join(import.meta.dirname, '../../src/main.ts');
 const balance = { bucket: 'accounts', key: Buffer.from('balance') };

@@ -7,11 +7,11 @@ import { randomBytes } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { ClusterClient } from '../../src/cli/client.ts';
+import { ClusterClient } from '../../src/cli/client/client.ts';
 import { KeyValueServiceDefinition } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, Key, Value, WriteOptions } from '../../src/gen/kindred/v1/types.ts';
-import { RealCluster, type RealNode, until } from '../support/real-cluster.ts';
-import { TestAuthority } from '../support/test-authority.ts';
+import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { TestAuthority } from '../support/tls/test-authority.ts';
 
 type Tls = ConstructorParameters<typeof ClusterClient>[1]['tls'];
 

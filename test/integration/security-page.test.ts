@@ -11,8 +11,8 @@ import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
 import { root } from '../../tools/command.ts';
-import { startLocalNodes } from '../support/local-nodes.ts';
-import { runCommandLine } from '../support/scripted-node.ts';
+import { startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { runCommandLine } from '../support/fakes/scripted-node.ts';
 
 const run = promisify(execFile);
 const whoAmI = 'kindred.v1.AccessService/WhoAmI';

@@ -3,7 +3,7 @@
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
-import { longestGapMs } from '../support/availability-probe.ts';
+import { longestGapMs } from '../support/clusters/availability-probe.ts';
 import { hints } from '../survival/absence.ts';
 import { atLeast, atMost, type Campaign, figureTable, shown } from '../survival/campaign.ts';
 import { crash } from '../survival/crash.ts';

@@ -17,9 +17,9 @@ import type { Bucket } from '../../src/core/layout/bucket.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
-import { type NodeParts, wireNode } from '../../src/node/wiring.ts';
+import { type NodeParts, wireNode } from '../../src/node/wiring/wiring.ts';
 import type { StorageEngine } from '../../src/storage/engine.ts';
-import { ControlledEngine } from '../support/controlled-engine.ts';
+import { ControlledEngine } from '../support/fakes/controlled-engine.ts';
 
 const recordsRange = { from: Uint8Array.of(1), to: Uint8Array.of(2) };
 

@@ -12,8 +12,8 @@ import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
-import { Conversation } from '../support/conversation.ts';
-import { Bindings, mismatch, type TranscriptStep, transcriptOf } from '../support/transcript.ts';
+import { Conversation } from '../support/docs/conversation.ts';
+import { Bindings, mismatch, type TranscriptStep, transcriptOf } from '../support/docs/transcript.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 /** The first page prints dots, which are as wide as it shows them only in a new cluster. The last two pages kill a node. */

@@ -5,7 +5,7 @@ import { systemEnv } from '../../src/env/system-env.ts';
 import { ErrorReason } from '../../src/gen/kindred/v1/types.ts';
 import type { Attempt } from '../checkers/history.ts';
 import type { ClientProfile } from '../simulation/plan/seed-plan.ts';
-import { RealCluster, type RealNode, until } from '../support/real-cluster.ts';
+import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { WorkloadClient } from '../workload/client.ts';
 import { finalReads } from '../workload/final-reads.ts';
 import { GrpcTransport } from '../workload/grpc-transport.ts';

@@ -8,10 +8,10 @@ import type { Config } from '../../src/config/config.ts';
 import type { Network } from '../../src/env/network.ts';
 import type { Hello } from '../../src/gen/kindred/peer/v1/peer.ts';
 import { ClusterLayout } from '../../src/layout/cluster-layout.ts';
-import { Heartbeat } from '../../src/membership/heartbeat.ts';
-import { HeartbeatServer } from '../../src/membership/heartbeat-server.ts';
-import { AccrualLiveness, type LivenessChange } from '../../src/membership/liveness.ts';
-import { NodeGossip } from '../../src/membership/node-gossip.ts';
+import { Heartbeat } from '../../src/membership/liveness/heartbeat.ts';
+import { HeartbeatServer } from '../../src/membership/liveness/heartbeat-server.ts';
+import { AccrualLiveness, type LivenessChange } from '../../src/membership/liveness/liveness.ts';
+import { NodeGossip } from '../../src/membership/gossip/node-gossip.ts';
 import { peerProtocol } from '../../src/peer-link/compatibility.ts';
 import { EventOwner } from '../simulation/kernel/scheduler.ts';
 import type { SimulatedClock } from '../simulation/kernel/simulated-clock.ts';
@@ -44,7 +44,7 @@ const layoutDigest = '0123456789abcdef';
 const placesNothing = (): never => {
   throw new Error('assertion failed: nobody asks who owns a key');
 };
-/** As `probeShare` in src/membership/heartbeats.ts. */
+/** As `probeShare` in src/membership/liveness/heartbeats.ts. */
 const probeShare = 0.8;
 /** Times between heartbeats that are remembered: more than come in a run, and less memory for a thousand nodes. */
 const samplesMax = 256;

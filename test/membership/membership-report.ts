@@ -1,6 +1,6 @@
 /** Results of membership runs for people: a table as text, and a plot as SVG. */
 
-import { plainTable } from '../../src/cli/table.ts';
+import { plainTable } from '../../src/cli/output/table.ts';
 import { linearAxis, linePlot, logAxis, plotColors } from '../../tools/line-plot.ts';
 import type { MembershipResult } from './membership-run.ts';
 

@@ -6,13 +6,13 @@
 import type { Config } from '../../src/config/config.ts';
 import { parseConfig } from '../../src/config/parse-config.ts';
 import { nodeId } from '../../src/core/identity.ts';
-import type { LivenessChange } from '../../src/membership/liveness.ts';
+import type { LivenessChange } from '../../src/membership/liveness/liveness.ts';
 import { EventOwner, Scheduler } from '../simulation/kernel/scheduler.ts';
 import { SimulatedClock } from '../simulation/kernel/simulated-clock.ts';
 import { SimulatedNetwork } from '../simulation/world/simulated-network.ts';
 import { calmNetwork } from '../simulation/world/test-world.ts';
 import { eventKind, type World } from '../simulation/world/world.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { MembershipNode } from './membership-node.ts';
 import type { BytesSent } from './metered-network.ts';
 

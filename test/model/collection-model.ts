@@ -20,11 +20,11 @@ import {
   settledComparison,
   withEnded,
   withOwnMark,
-} from '../../src/core/repair/peer-comparisons.ts';
+} from '../../src/core/repair/peer-exchanges.ts';
 import { stricterFence } from '../../src/core/repair/store-fence.ts';
 import { type Death, deathOf, type TombstoneTimes } from '../../src/core/repair/tombstone.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
-import { StoreGreetings } from './collection-greetings.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
+import { StoreGreetings } from './collection-handshakes.ts';
 import type { CollectionRules } from './collection-rules.ts';
 import {
   type Compared,
@@ -375,7 +375,7 @@ class Model {
     from.disk.comparisons.set(to.index, withEnded(kept, ended, graceMs));
   }
 
-  /** As src/repair/comparison/key-repair.ts does it. */
+  /** As src/repair/anti-entropy/key-repair.ts does it. */
   #exchange(from: Node, to: Node): void {
     const isListed = (node: Node): boolean =>
       node.disk.record !== undefined && !this.#judged(node, this.#rules.leavesOut);

@@ -9,7 +9,7 @@ import {
   type RipeningComparison,
   ripeComparison,
   stillValid,
-} from '../../src/core/repair/peer-comparisons.ts';
+} from '../../src/core/repair/peer-exchanges.ts';
 import { type Fence, isOutdated } from '../../src/core/repair/store-fence.ts';
 import {
   type Death,

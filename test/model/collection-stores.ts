@@ -8,7 +8,7 @@ import {
   isSameProcess,
   type StoreProcess,
 } from '../../src/core/membership/store-process.ts';
-import type { EndedComparison, PeerComparisons } from '../../src/core/repair/peer-comparisons.ts';
+import type { EndedComparison, PeerComparisons } from '../../src/core/repair/peer-exchanges.ts';
 import type { Fence } from '../../src/core/repair/store-fence.ts';
 
 export const graceMs = 1_000;

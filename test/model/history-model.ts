@@ -22,7 +22,7 @@ import {
 import { type Causality, decideWrite, type WriteIntent } from '../../src/core/causality/coordinated-write.ts';
 import { type CausalContext, contextOf, emptyContext } from '../../src/core/causality/record.ts';
 import { decodeContext, encodeContext } from '../../src/core/causality/record-codec.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import {
   absent,
   graceMs,

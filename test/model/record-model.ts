@@ -33,7 +33,7 @@ import {
 import { RequestMemory } from '../../src/core/causality/request-memory.ts';
 import { type ReplicaId, replicaId } from '../../src/core/identity.ts';
 import type { ConflictPolicy } from '../../src/core/layout/bucket.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { RecordRules } from './record-rules.ts';
 import {
   nothing,

@@ -3,7 +3,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compareBytes } from '../../src/core/bytes.ts';
-import { Comparison, parentsMax, type TreeShape } from '../../src/core/repair/comparison.ts';
+import { Comparison, parentsMax, type TreeShape } from '../../src/core/repair/exchange.ts';
 import {
   type ListedKey,
   ListingDifference,

@@ -10,7 +10,7 @@ import {
   type MemberDigest,
 } from '../../src/core/membership/gossip-message.ts';
 import { GossipState } from '../../src/core/membership/gossip-state.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 const members = ['a', 'b', 'c', 'd', 'e'];
 const nowMicros = 1_000_000_000;

@@ -6,7 +6,7 @@ import { FrameReader, frameTypes } from '../../src/http2/frame.ts';
 import { HpackDecoder } from '../../src/http2/hpack-decoder.ts';
 import { encodeFields, type Field } from '../../src/http2/hpack-encoder.ts';
 import { HeadReader } from '../../src/http2/request-head.ts';
-import { callHeaders, frame, preface } from '../support/raw-http2.ts';
+import { callHeaders, frame, preface } from '../support/grpc/raw-http2.ts';
 
 const name = fc.stringMatching(/^x-[a-z0-9_.-]{1,20}$/);
 const value = fc.stringMatching(/^[!-~]{1}[ -~]{0,60}[!-~]{1}$/);

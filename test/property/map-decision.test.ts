@@ -1,7 +1,7 @@
-/** The law of src/core/consensus: whatever happens to messages, processes and disks, no two maps are ever decided under one number. */
+/** The law of src/core/cluster-map/paxos: whatever happens to messages, processes and disks, no two maps are ever decided under one number. */
 
 import { expect, test } from 'vitest';
-import { VotingCluster, type VotingOptions } from '../support/voting-cluster.ts';
+import { VotingCluster, type VotingOptions } from '../support/clusters/voting-cluster.ts';
 
 const steps = 1_500;
 

@@ -2,7 +2,7 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { FairQueue } from '../../src/core/client-port/fair-queue.ts';
+import { FairQueue } from '../../src/core/admission/fair-queue.ts';
 
 const steps = fc.array(fc.oneof(fc.record({ push: fc.nat({ max: 4 }) }), fc.constant('take' as const)), {
   maxLength: 200,

@@ -10,7 +10,7 @@ import type { VersionedRecord } from '../../src/core/causality/record.ts';
 import { type AnswerGroup, quorumOf, restoreGroupsOf } from '../../src/core/coordinator/consistency-level.ts';
 import { ReadCore, type ReadStep } from '../../src/core/coordinator/read-core.ts';
 import { type NodeId, nodeId, replicaId } from '../../src/core/identity.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 /** A set of writes, each of an actor of its own, as bits: the dumb twin of a record. 0: nothing. */
 type Writes = number;

@@ -9,8 +9,8 @@ import { partitionId } from '../../src/core/identity.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { partitionOf } from '../../src/core/layout/token.ts';
 import { loadHash64 } from '../../src/env/xxhash.ts';
-import { LossyEngine } from '../support/lossy-engine.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { LossyEngine } from '../support/fakes/lossy-engine.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import {
   type BucketPlace,
   partitions,
@@ -18,7 +18,7 @@ import {
   settledLayout,
   type TreeLayout,
   TreeNode,
-} from '../support/tree-node.ts';
+} from '../support/services/tree-node.ts';
 
 const hash64 = await loadHash64();
 

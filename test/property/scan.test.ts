@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { OperationError } from '../../src/core/coordinator/failure.ts';
 import { type NodeId, nodeId } from '../../src/core/identity.ts';
-import { unthrottled } from '../../src/core/repair/throttle.ts';
+import { unthrottled } from '../../src/core/rate-limit/throttle.ts';
 import { isInRange } from '../../src/core/scan/key-range.ts';
 import type { ScanPosition } from '../../src/core/scan/resume-token.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
@@ -15,7 +15,7 @@ import type { PageAnswer } from '../../src/scan/page-client.ts';
 import type { PageRequest } from '../../src/scan/partition-pages.ts';
 import type { PartitionScanDependencies } from '../../src/scan/partition-scan.ts';
 import { type FoundKeys, scanRange, scanStart } from '../../src/scan/range-scan.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 const partitions = 4;
 const homes = ['n1', 'n2', 'n3'].map(nodeId);

@@ -8,7 +8,7 @@ import { expect, test } from 'vitest';
 import type { AnswerGroup } from '../../src/core/coordinator/consistency-level.ts';
 import { type StandIn, WriteCore } from '../../src/core/coordinator/write-core.ts';
 import { type NodeId, nodeId } from '../../src/core/identity.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 const names = 'ABCDEFG';
 

@@ -1,7 +1,7 @@
 /** The end of a run: hints and comparisons alone make all replicas equal, and after that nobody finds anything to repair. */
 
 import type { Violation } from '../checkers/history.ts';
-import type { SeededRandom } from '../support/seeded-random.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { ClientTransport } from '../workload/client-transport.ts';
 import { finalReads } from '../workload/final-reads.ts';
 import type { HistoryRecorder } from '../workload/history-recorder.ts';

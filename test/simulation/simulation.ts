@@ -10,7 +10,7 @@ import { levelOfAnyNumber } from '../checkers/copies-left.ts';
 import type { KeyHistory, RunHistory, Violation } from '../checkers/history.ts';
 import { linearizableKeys } from '../checkers/linearizable-keys.ts';
 import { resourcesAtRest } from '../checkers/resources-at-rest.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { WorkloadClient } from '../workload/client.ts';
 import { HistoryRecorder } from '../workload/history-recorder.ts';
 import { fleetingKey } from '../workload/profiles/updater-profile.ts';

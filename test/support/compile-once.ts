@@ -8,7 +8,7 @@ import { runCommand } from '../../tools/command.ts';
 const loaded = [
   'src/cli/commands/server.ts',
   'src/cli/commands/dev.ts',
-  'src/cli/node-log.ts',
+  'src/cli/server/node-log.ts',
   'src/node/node.ts',
 ];
 

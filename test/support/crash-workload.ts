@@ -7,14 +7,14 @@
  */
 
 import { ClientError, Status as GrpcStatus } from 'nice-grpc';
-import { detailsTrailer, errorDetailOf } from '../../src/client-port/status.ts';
+import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/status.ts';
 import {
   ConsistencyLevel,
   Durability,
   type ErrorDetail,
   WriteOutcome,
 } from '../../src/gen/kindred/v1/types.ts';
-import type { RealNode } from './real-cluster.ts';
+import type { RealNode } from './clusters/real-cluster.ts';
 
 export interface WorkloadOptions {
   readonly writers: number;

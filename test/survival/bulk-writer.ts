@@ -2,7 +2,7 @@
 
 import { type ConsistencyLevel, Durability } from '../../src/gen/kindred/v1/types.ts';
 import { pause } from '../chaos/program.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 
 export interface BulkWrite {
   /** The nodes that take the batches, in turn. */

@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { pause } from '../chaos/program.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { bulkWrite } from './bulk-writer.ts';
 import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
 import { type StateSeen, StateWatch } from './state-watch.ts';

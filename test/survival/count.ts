@@ -9,7 +9,7 @@
 import { type Language, languages, missingFor } from '../../clients/conformance/languages.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { pause } from '../chaos/program.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { atLeast, atMost, type Campaign, type CampaignOptions, type Figure, shown } from './campaign.ts';
 import { CountingBoard } from './counting-board.ts';
 import { CountingClient } from './counting-client.ts';

@@ -1,7 +1,7 @@
 /** A node dies, or falls silent: how soon does every other node know, and how long can its keys not be written? */
 
 import { pause } from '../chaos/program.ts';
-import { AvailabilityProbe } from '../support/availability-probe.ts';
+import { AvailabilityProbe } from '../support/clusters/availability-probe.ts';
 import { atMost, type Campaign, type CampaignOptions, type Figure, shown } from './campaign.ts';
 import { StateWatch } from './state-watch.ts';
 import { SurvivalCluster, waitFor } from './survival-cluster.ts';

@@ -1,11 +1,11 @@
 /** A node with many linearizable keys loses its disk while clients write. How soon does it vote again? */
 
-import { startDriver } from '../../bench/driver.ts';
-import { fill, plainLoad } from '../../bench/load.ts';
+import { startDriver } from '../../bench/load/driver.ts';
+import { fill, plainLoad } from '../../bench/commands/load.ts';
 import { epochMs } from '../../bench/measurement.ts';
-import { keyName } from '../../bench/request-template.ts';
+import { keyName } from '../../bench/load/request-template.ts';
 import { storedReplicas } from '../chaos/stored-replicas.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { atLeast, atMost, type Campaign } from './campaign.ts';
 import { emptyDisk, startLinearizable } from './linearizable-cluster.ts';

@@ -7,7 +7,7 @@ import { FaultProxy } from '../../clients/conformance/fault-proxy.ts';
 import type { Language } from '../../clients/conformance/languages.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 import { pause } from '../chaos/program.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { AddingClient, processorSecondsOf } from './adding-client.ts';
 import { atLeast, atMost, type Campaign, type CampaignOptions, type Figure, shown } from './campaign.ts';

@@ -1,7 +1,7 @@
 /** The members of a cluster change while clients read and write, as operators change them. */
 
 import { checkoutOfRelease, type Release, releaseCommits, releases } from '../../tools/releases.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import type { Campaign } from './campaign.ts';
 import { GrowingWorld } from './growing-world.ts';
 import { SurvivalCluster } from './survival-cluster.ts';

@@ -13,7 +13,7 @@ import {
 } from '../../src/gen/kindred/v1/cluster.ts';
 import { runCommand } from '../../tools/command.ts';
 import { pause } from '../chaos/program.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { type SurvivalCluster, waitFor } from './survival-cluster.ts';
 
 const main = fileURLToPath(new URL('../../src/main.ts', import.meta.url));

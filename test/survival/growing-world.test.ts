@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { AnswerLog } from './answer-log.ts';
+import type { AnswerLog } from './response-log.ts';
 import type { Figure } from './campaign.ts';
 import type { ChangeSeen } from './growing-cluster.ts';
 import { changeFigures, judgementFigures, worstFigures } from './growing-world.ts';

@@ -6,7 +6,7 @@
 import { systemEnv } from '../../src/env/system-env.ts';
 import { CHAOS_CLUSTER_ID } from '../chaos/chaos-cluster.ts';
 import { judgeLinearizableKeys } from '../checkers/linearizable-keys.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { WorkloadClient, type WorkloadClientDependencies } from '../workload/client.ts';
 import { GrpcTransport } from '../workload/grpc-transport.ts';
 import { HistoryRecorder } from '../workload/history-recorder.ts';

@@ -10,7 +10,7 @@ import {
 } from '../../src/gen/kindred/v1/cluster.ts';
 import { linksBetween } from '../chaos/network.ts';
 import { pause } from '../chaos/program.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { SurvivalCluster, type SurvivalClusterOptions, waitFor } from './survival-cluster.ts';
 

@@ -6,7 +6,7 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { ClientError } from 'nice-grpc';
 import { pause } from '../chaos/program.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
 import { type NodeFault, nodeFaults, startLinearizable, suffer } from './linearizable-cluster.ts';

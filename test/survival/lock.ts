@@ -4,7 +4,7 @@
  */
 
 import { type ChildProcess, fork } from 'node:child_process';
-import { endWithThisProcess } from '../../bench/child-processes.ts';
+import { endWithThisProcess } from '../../bench/targets/child-processes.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
 import { startLinearizable } from './linearizable-cluster.ts';

@@ -1,7 +1,7 @@
 /** A million keys, and one that differs on one replica: it is found and repaired, and hardly anything is exchanged for that. */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { bulkWrite } from './bulk-writer.ts';
 import { atMost, type Campaign, shown } from './campaign.ts';
 import { differingKeys, untilLevel } from './replica-comparison.ts';

@@ -2,7 +2,7 @@
 
 import { pause } from '../chaos/program.ts';
 import { storedReplicas } from '../chaos/stored-replicas.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 
 const atOnce = 16;
 const againMs = 50;

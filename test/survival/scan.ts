@@ -5,7 +5,7 @@
 
 import { ScanRequest_Content } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { bulkWrite } from './bulk-writer.ts';
 import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
 import { type ChangeSeen, GrowingCluster } from './growing-cluster.ts';

@@ -3,7 +3,7 @@
 import type { GetResponse, ScanRequest_Content } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { pause } from '../chaos/program.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 
 export interface EndedScan {
   /** How often it was broken off. */

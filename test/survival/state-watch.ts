@@ -2,7 +2,7 @@
 
 import { NodeState } from '../../src/gen/kindred/v1/topology.ts';
 import { pause } from '../chaos/program.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import type { SurvivalCluster } from './survival-cluster.ts';
 
 /** One node sees another in a state that it did not see before. */

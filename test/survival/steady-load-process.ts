@@ -3,15 +3,15 @@
  * Its parent says who the nodes are, also while it runs.
  */
 
-import { seededRandom } from '../../bench/key-chooser.ts';
-import type { Lane } from '../../bench/lane.ts';
-import { plainLoad } from '../../bench/load.ts';
-import type { LoadJob } from '../../bench/load-job.ts';
+import { seededRandom } from '../../bench/load/key-chooser.ts';
+import type { Lane } from '../../bench/load/worker.ts';
+import { plainLoad } from '../../bench/commands/load.ts';
+import type { LoadJob } from '../../bench/load/load-job.ts';
 import { epochMs } from '../../bench/measurement.ts';
-import { openPipelineLane } from '../../bench/pipeline-lane.ts';
-import { openUnaryLane } from '../../bench/unary-lane.ts';
+import { openPipelineLane } from '../../bench/load/pipeline-worker.ts';
+import { openUnaryLane } from '../../bench/load/unary-worker.ts';
 import { pause } from '../chaos/program.ts';
-import type { AnswerLog, FailedCall } from './answer-log.ts';
+import type { AnswerLog, FailedCall } from './response-log.ts';
 
 export interface SteadyJob {
   readonly endpoints: readonly string[];

@@ -3,13 +3,13 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import { endWithThisProcess } from '../../bench/child-processes.ts';
-import { startDriver } from '../../bench/driver.ts';
-import { fill, plainLoad } from '../../bench/load.ts';
+import { endWithThisProcess } from '../../bench/targets/child-processes.ts';
+import { startDriver } from '../../bench/load/driver.ts';
+import { fill, plainLoad } from '../../bench/commands/load.ts';
 import { epochMs } from '../../bench/measurement.ts';
-import { keyName } from '../../bench/request-template.ts';
-import type { RealNode } from '../support/real-cluster.ts';
-import type { AnswerLog } from './answer-log.ts';
+import { keyName } from '../../bench/load/request-template.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
+import type { AnswerLog } from './response-log.ts';
 import { untilLevel } from './replica-comparison.ts';
 import type { SteadyJob, SteadyOrder } from './steady-load-process.ts';
 

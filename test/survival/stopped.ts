@@ -3,7 +3,7 @@
 import { CHAOS_CLUSTER_ID } from '../chaos/chaos-cluster.ts';
 import { ChaosLoad } from '../chaos/chaos-load.ts';
 import { pause } from '../chaos/program.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
 import { SurvivalCluster } from './survival-cluster.ts';
 

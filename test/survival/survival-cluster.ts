@@ -8,8 +8,8 @@ import { NamespaceNetwork } from '../chaos/namespaces.ts';
 import type { ChaosNetwork } from '../chaos/network.ts';
 import { pause } from '../chaos/program.ts';
 import { RunDirectory } from '../chaos/run-directory.ts';
-import type { RealNode } from '../support/real-cluster.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { MetricSamples } from './metric-samples.ts';
 
 export interface SurvivalClusterOptions {

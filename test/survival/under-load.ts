@@ -5,7 +5,7 @@
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { pause } from '../chaos/program.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { bulkWrite } from './bulk-writer.ts';
 import { atMost, type Campaign, type CampaignOptions, type Figure, shown } from './campaign.ts';
 import { SurvivalCluster, waitFor } from './survival-cluster.ts';

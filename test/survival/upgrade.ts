@@ -8,7 +8,7 @@ import { checkoutOfRelease, type Release, releaseCommits, releases } from '../..
 import { CHAOS_CLUSTER_ID } from '../chaos/chaos-cluster.ts';
 import { ChaosLoad } from '../chaos/chaos-load.ts';
 import { pause } from '../chaos/program.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { atLeast, atMost, type Campaign, type CampaignOptions, type Figure, shown } from './campaign.ts';
 import { changeWeight, startLinearizable } from './linearizable-cluster.ts';
 import { SurvivalCluster } from './survival-cluster.ts';

@@ -9,7 +9,7 @@ import { type GetResponse, ScanRequest_Content } from '../../src/gen/kindred/v1/
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { type WatchResponse, WatchServiceDefinition } from '../../src/gen/kindred/v1/watch.ts';
 import { pause } from '../chaos/program.ts';
-import type { RealNode } from '../support/real-cluster.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { bulkWrite } from './bulk-writer.ts';
 import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
 import { scanBucket } from './scanned-bucket.ts';

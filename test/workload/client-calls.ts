@@ -10,7 +10,7 @@ import type { GetResponse, UpdateRequest, UpdateResponse } from '../../src/gen/k
 import type { ItemStatus, WriteOptions } from '../../src/gen/kindred/v1/types.ts';
 import type { ReadAttempt, WriteAttempt } from '../checkers/history.ts';
 import type { ClientPlan } from '../simulation/plan/seed-plan.ts';
-import type { SeededRandom } from '../support/seeded-random.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { CallResult, ClientTransport } from './client-transport.ts';
 import type { CallFailure, HeldContext, HistoryRecorder, WriteAnswer } from './history-recorder.ts';
 import {

@@ -3,7 +3,7 @@
  * sent, and what it was told of it.
  */
 
-import { exportedRecord, recordOfExport } from '../../src/api/exported-record.ts';
+import { exportedRecord, recordOfExport } from '../../src/api/transfer/exported-record.ts';
 import { mergeRecords, type VersionedRecord } from '../../src/core/causality/record.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import type { Env } from '../../src/env/env.ts';
@@ -14,8 +14,8 @@ import type {
   ImportRequest,
   ImportResponse,
 } from '../../src/gen/kindred/v1/export.ts';
-import { requestLimits } from '../support/request-limits.ts';
-import type { SeededRandom } from '../support/seeded-random.ts';
+import { requestLimits } from '../support/grpc/request-limits.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { CallOptions, CallResult } from './client-transport.ts';
 
 export interface ExportingTransport {

@@ -2,7 +2,7 @@
 
 import type { Env } from '../../src/env/env.ts';
 import type { KeyName } from '../simulation/plan/seed-plan.ts';
-import { SeededRandom } from '../support/seeded-random.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { ClientCalls } from './client-calls.ts';
 import type { ClientTransport } from './client-transport.ts';
 import type { HistoryRecorder } from './history-recorder.ts';

@@ -5,7 +5,7 @@
 
 import { credentials, Client as GrpcClient, Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { type Channel, createChannel } from 'nice-grpc';
-import { detailsTrailer, errorDetailOf } from '../../src/client-port/status.ts';
+import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/status.ts';
 import type { Clock, Timers } from '../../src/env/env.ts';
 import {
   type BatchGetRequest,

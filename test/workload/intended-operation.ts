@@ -1,7 +1,7 @@
 /** What a client is about to do, and the messages that say so. A retry sends the very same message. */
 
-import { blindWriteMessage, durabilityMessage, levelMessage } from '../../src/api/request-choices.ts';
-import { durationOfMs } from '../../src/client-port/protobuf-time.ts';
+import { blindWriteMessage, durabilityMessage, levelMessage } from '../../src/api/key-value/request-options.ts';
+import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
 import { assert } from '../../src/core/assert.ts';
 import type { Duration } from '../../src/gen/google/protobuf/duration.ts';
 import type {

@@ -1,7 +1,7 @@
 /** How a client draws an operation: levels, durability, time-outs, sizes. Everything that a profile does not decide. */
 
 import type { HistoryLevel } from '../checkers/history.ts';
-import type { SeededRandom } from '../support/seeded-random.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { ClientCalls } from './client-calls.ts';
 import type { ClientTransport } from './client-transport.ts';
 import type { HeldContext } from './history-recorder.ts';

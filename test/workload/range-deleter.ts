@@ -1,6 +1,6 @@
 /** A client that deletes all keys of a range again and again, through any node, and writes to them all the while. */
 
-import { timestampOf } from '../../src/client-port/protobuf-time.ts';
+import { timestampOf } from '../../src/grpc-server/protobuf-time.ts';
 import type { Env } from '../../src/env/env.ts';
 import { GetRequest, type GetResponse, PutRequest } from '../../src/gen/kindred/v1/kv.ts';
 import {
@@ -12,7 +12,7 @@ import {
 } from '../../src/gen/kindred/v1/operation.ts';
 import { ConsistencyLevel, ReadOptions, WriteOptions } from '../../src/gen/kindred/v1/types.ts';
 import { KeptValues } from '../checkers/deletions-keep-later.ts';
-import type { SeededRandom } from '../support/seeded-random.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { CallOptions, CallResult, ClientTransport } from './client-transport.ts';
 
 export interface RangeDeletingTransport extends Pick<ClientTransport, 'get' | 'put'> {

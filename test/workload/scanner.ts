@@ -15,7 +15,7 @@ import { ConsistencyLevel, ReadOptions, ReadReport } from '../../src/gen/kindred
 import type { ReadAttempt, Violation } from '../checkers/history.ts';
 import { type FinishedScan, isScanned, RowsOnce } from '../checkers/scan-finds-all.ts';
 import type { KeyName } from '../simulation/plan/seed-plan.ts';
-import type { SeededRandom } from '../support/seeded-random.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { CallOptions, CallResult } from './client-transport.ts';
 import type { HistoryRecorder } from './history-recorder.ts';
 import { groupOfText, textOfKey } from './key-text.ts';

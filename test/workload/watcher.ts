@@ -11,7 +11,7 @@ import type { WatchRequest, WatchResponse } from '../../src/gen/kindred/v1/watch
 import type { SeenVersion } from '../checkers/history.ts';
 import { type ToldState, WatchedKeys, type WatcherMemory } from '../checkers/watch-tells-all.ts';
 import type { KeyName } from '../simulation/plan/seed-plan.ts';
-import type { SeededRandom } from '../support/seeded-random.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { CallOptions, CallResult, ClientTransport } from './client-transport.ts';
 import { type HistoryRecorder, seenVersion } from './history-recorder.ts';
 import { keyFields, textOfKey } from './key-text.ts';

@@ -7,8 +7,8 @@ import {
   addConnectionOptions,
   addKeyOptions,
   addWriteOptions,
-} from '../../src/cli/request-options.ts';
-import { processTerminal } from '../../src/cli/terminal.ts';
+} from '../../src/cli/client/request-options.ts';
+import { processTerminal } from '../../src/cli/output/terminal.ts';
 import { paragraph, table } from './markdown.ts';
 
 interface OptionGroup {

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { RealCluster } from '../../../test/support/real-cluster.ts';
+import { RealCluster } from '../../../test/support/clusters/real-cluster.ts';
 import { Client, jsonSetUnion, Value } from '../src/index.ts';
 import { failureOf } from './support/fixtures.ts';
 

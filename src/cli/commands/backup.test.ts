@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { createServer, type Server, ServerError, Status } from 'nice-grpc';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { failureOf, runCommandLine } from '../../../test/support/scripted-node.ts';
+import { failureOf, runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
 import { AccessServiceDefinition } from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { ExportedRecord, ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';

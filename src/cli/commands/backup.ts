@@ -1,16 +1,16 @@
 /** `kindred backup`: writes all buckets of a cluster, and what a new one needs besides, into a directory. */
 
 import type { Command } from 'commander';
-import type { ClusterClient } from '../client.ts';
+import type { ClusterClient } from '../client/client.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import type { BackupManifest } from '../export/backup-folder.ts';
 import { openBackup, runBackup } from '../export/backup-run.ts';
 import { Interrupt } from '../interrupt.ts';
-import { ProgressLine, recordsText } from '../progress-line.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../request-options.ts';
+import { ProgressLine, recordsText } from '../output/progress-line.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { clusterCommand } from '../suggested-command.ts';
-import type { Terminal } from '../terminal.ts';
+import { clusterCommand } from '../output/suggested-command.ts';
+import type { Terminal } from '../output/terminal.ts';
 
 /** Adds the command to `program`. */
 export function addBackupCommand(program: Command, context: CommandContext): void {

@@ -1,6 +1,6 @@
 import { Status as Code } from 'nice-grpc';
 import { expect, test } from 'vitest';
-import { failureOf, found, useScriptedNode } from '../../../test/support/scripted-node.ts';
+import { failureOf, found, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 import { ErrorReason } from '../../gen/kindred/v1/types.ts';
 
 const { node, run } = useScriptedNode();

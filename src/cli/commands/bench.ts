@@ -2,9 +2,9 @@
 
 import { type Command, Option } from 'commander';
 import { ReadOptions, WriteOptions } from '../../gen/kindred/v1/types.ts';
-import { parseDurationMs } from '../duration-text.ts';
+import { parseDurationMs } from '../output/duration-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { type LoadResult, runLoad } from '../load-run.ts';
+import { type LoadResult, runLoad } from '../client/load-run.ts';
 import {
   addConnectionOptions,
   type ConnectionFlags,
@@ -15,10 +15,10 @@ import {
   replicasOption,
   type StrengthFlags,
   writeOptionsOf,
-} from '../request-options.ts';
+} from '../client/request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { plainTable } from '../table.ts';
-import { UsageError } from '../terminal.ts';
+import { plainTable } from '../output/table.ts';
+import { UsageError } from '../output/terminal.ts';
 
 interface BenchFlags extends ConnectionFlags, StrengthFlags {
   readonly bucket: string;

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { useScriptedNode } from '../../../test/support/scripted-node.ts';
+import { useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 
 const { run } = useScriptedNode();
 

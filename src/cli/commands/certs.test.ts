@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { useScriptedNode } from '../../../test/support/scripted-node.ts';
+import { useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 
 const { run } = useScriptedNode();
 

@@ -6,9 +6,9 @@ import { clientNameProblem } from '../../core/tls/bearer.ts';
 import { authorityName, type Issued, initAuthority, issueInto, pairPaths } from '../certificate-folder.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { expandHome } from '../home-path.ts';
-import { collect, parseCount } from '../request-options.ts';
+import { collect, parseCount } from '../client/request-options.ts';
 import type { CommandContext } from '../run-command.ts';
-import { UsageError } from '../terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 
 interface CertsFlags {
   readonly folder: string;

@@ -3,7 +3,7 @@
 import { PassThrough } from 'node:stream';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { FakeAdministration, startClusterPort } from '../../../test/support/fake-administration.ts';
+import { FakeAdministration, startClusterPort } from '../../../test/support/fakes/fake-administration.ts';
 import { nodeId } from '../../core/identity.ts';
 import { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 import { runKindred } from '../program.ts';

@@ -2,16 +2,16 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { ClusterServiceDefinition, type PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
-import { tellMap, watchToEnd } from '../change-progress.ts';
-import type { ClusterClient } from '../client.ts';
-import { livenessOfMembers } from '../cluster-nodes.ts';
-import { clusterStatusJson, clusterStatusText, planJson, planText, recoveredText } from '../cluster-text.ts';
+import { tellMap, watchToEnd } from '../output/change-progress.ts';
+import type { ClusterClient } from '../client/client.ts';
+import { livenessOfMembers } from '../client/cluster-nodes.ts';
+import { clusterStatusJson, clusterStatusText, planJson, planText, recoveredText } from '../output/cluster-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../request-options.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { clusterCommand } from '../suggested-command.ts';
-import { lineColumns, printData, UsageError } from '../terminal.ts';
-import { askClusterStatus } from '../watch-change.ts';
+import { clusterCommand } from '../output/suggested-command.ts';
+import { lineColumns, printData, UsageError } from '../output/terminal.ts';
+import { askClusterStatus } from '../output/watch-change.ts';
 
 type Pair = readonly [id: string, value: string];
 

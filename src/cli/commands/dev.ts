@@ -9,10 +9,10 @@ import { type DevFlags, HOST, serverFlagsOf } from '../dev/node-flags.ts';
 import { busyPorts, NODES_MAX, planPorts, portsOf } from '../dev/port-plan.ts';
 import type { RunCommandLine } from '../dev/prompt-client.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
-import { collect, parseCount } from '../request-options.ts';
+import { collect, parseCount } from '../client/request-options.ts';
 import type { CommandContext } from '../run-command.ts';
-import { loadConfig } from '../server-settings.ts';
-import { type Terminal, UsageError } from '../terminal.ts';
+import { loadConfig } from '../server/server-settings.ts';
+import { type Terminal, UsageError } from '../output/terminal.ts';
 
 /** The prompt runs other commands of the program. */
 export interface DevContext extends CommandContext {

@@ -5,12 +5,12 @@ import {
   DiagnosticServiceDefinition,
   type MeasureDivergenceResponse,
 } from '../../gen/kindred/v1/diagnostic.ts';
-import { addNodeOption, askNodes, clusterNodes, type NodeAnswer } from '../cluster-nodes.ts';
-import { formatDurationMs } from '../duration-text.ts';
+import { addNodeOption, askNodes, clusterNodes, type NodeAnswer } from '../client/cluster-nodes.ts';
+import { formatDurationMs } from '../output/duration-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../request-options.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { plainTable } from '../table.ts';
+import { plainTable } from '../output/table.ts';
 
 interface DivergenceFlags extends ConnectionFlags {
   readonly node?: string;

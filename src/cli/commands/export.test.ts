@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createServer, type Server, ServerError, Status } from 'nice-grpc';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { until } from '../../../test/support/real-cluster.ts';
-import { runCommandLine } from '../../../test/support/scripted-node.ts';
+import { until } from '../../../test/support/clusters/real-cluster.ts';
+import { runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
 import { ExportedRecord, ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 

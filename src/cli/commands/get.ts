@@ -11,14 +11,14 @@ import {
   readReportText,
   stateText,
   timestampText,
-} from '../answer-text.ts';
-import { bytesText, decodeText, formatBytes, isPlainText, quote, toBase64Url } from '../bytes-text.ts';
+} from '../output/response-text.ts';
+import { bytesText, decodeText, formatBytes, isPlainText, quote, toBase64Url } from '../output/bytes-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { mergedLines } from '../merged-text.ts';
-import { addReadOptions, encodingOf, keyOf, type ReadFlags, readOptionsOf } from '../request-options.ts';
+import { mergedLines } from '../output/merged-text.ts';
+import { addReadOptions, encodingOf, keyOf, type ReadFlags, readOptionsOf } from '../client/request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { keyCommand } from '../suggested-command.ts';
-import type { Terminal } from '../terminal.ts';
+import { keyCommand } from '../output/suggested-command.ts';
+import type { Terminal } from '../output/terminal.ts';
 
 /** Adds the command to `program`. */
 export function addGetCommand(program: Command, context: CommandContext): void {
@@ -90,7 +90,7 @@ async function printGet(
       break;
     case 'conflict':
       // Loaded only now, because most answers have no table.
-      terminal.out((await import('../table.ts')).siblingTable(answer.versions, terminal));
+      terminal.out((await import('../output/table.ts')).siblingTable(answer.versions, terminal));
       terminal.err(
         `conflict: ${answer.versions.length} versions raced. Choose or merge: ${keyCommand('resolve', keyText, flags)}\n` +
           `or put the result yourself, with --context ${toBase64Url(answer.context)}\n`,

@@ -7,23 +7,23 @@ import {
   longRunning_StateToJSON,
   OperationServiceDefinition,
 } from '../../gen/kindred/v1/operation.ts';
-import { timestampText } from '../answer-text.ts';
-import { bytesText } from '../bytes-text.ts';
-import type { ClusterClient } from '../client.ts';
+import { timestampText } from '../output/response-text.ts';
+import { bytesText } from '../output/bytes-text.ts';
+import type { ClusterClient } from '../client/client.ts';
 import {
   addNodeOption,
   askNodes,
   type ClusterNode,
   clusterNodes,
   type NodeAnswer,
-} from '../cluster-nodes.ts';
+} from '../client/cluster-nodes.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { Interrupt } from '../interrupt.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../request-options.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { clusterCommand } from '../suggested-command.ts';
-import { plainTable } from '../table.ts';
-import { lineColumns, type Terminal, unescaped } from '../terminal.ts';
+import { clusterCommand } from '../output/suggested-command.ts';
+import { plainTable } from '../output/table.ts';
+import { lineColumns, type Terminal, unescaped } from '../output/terminal.ts';
 
 interface RepairFlags extends ConnectionFlags {
   readonly dryRun?: boolean;

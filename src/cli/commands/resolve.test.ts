@@ -9,7 +9,7 @@ import {
   raced,
   useScriptedNode,
   versionOf,
-} from '../../../test/support/scripted-node.ts';
+} from '../../../test/support/fakes/scripted-node.ts';
 import { GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { Version } from '../../gen/kindred/v1/types.ts';
 

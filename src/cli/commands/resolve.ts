@@ -27,11 +27,11 @@ import {
   timestampText,
   versionJson,
   writeReportJson,
-} from '../answer-text.ts';
-import { decodeText, toBase64Url } from '../bytes-text.ts';
-import type { ClusterClient } from '../client.ts';
+} from '../output/response-text.ts';
+import { decodeText, toBase64Url } from '../output/bytes-text.ts';
+import type { ClusterClient } from '../client/client.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { CallFailure } from '../failure.ts';
+import { CallFailure } from '../client/failure.ts';
 import {
   conflictDocument,
   hasConflictMarkers,
@@ -49,11 +49,11 @@ import {
   requestIdText,
   type WriteFlags,
   writeOptionsOf,
-} from '../request-options.ts';
+} from '../client/request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { keyCommand } from '../suggested-command.ts';
-import { siblingTable } from '../table.ts';
-import { type Terminal, UsageError } from '../terminal.ts';
+import { keyCommand } from '../output/suggested-command.ts';
+import { siblingTable } from '../output/table.ts';
+import { type Terminal, UsageError } from '../output/terminal.ts';
 
 interface ResolveFlags extends WriteFlags {
   readonly pick?: Pick;

@@ -4,7 +4,7 @@ import { stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { type Command, Option } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
-import type { ClusterClient } from '../client.ts';
+import type { ClusterClient } from '../client/client.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { type BackupBucket, type BackupManifest, readManifest } from '../export/backup-folder.ts';
 import type { ImportTotals } from '../export/import-run.ts';
@@ -18,11 +18,11 @@ import {
   restoreAccess,
 } from '../export/restore-run.ts';
 import { Interrupt } from '../interrupt.ts';
-import { ProgressLine, recordsText } from '../progress-line.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../request-options.ts';
+import { ProgressLine, recordsText } from '../output/progress-line.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { clusterCommand } from '../suggested-command.ts';
-import { type Terminal, UsageError } from '../terminal.ts';
+import { clusterCommand } from '../output/suggested-command.ts';
+import { type Terminal, UsageError } from '../output/terminal.ts';
 
 interface RestoreFlags extends ConnectionFlags {
   readonly check?: boolean;

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { bytes, found, useScriptedNode } from '../../../test/support/scripted-node.ts';
+import { bytes, found, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 import { ScanRequest_Content as Content } from '../../gen/kindred/v1/kv.ts';
 
 const { node, run } = useScriptedNode();

@@ -9,7 +9,7 @@ import {
   type ScanRow,
 } from '../../gen/kindred/v1/kv.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
-import { bodyPreview, keyJson, stateText, versionJson } from '../answer-text.ts';
+import { bodyPreview, keyJson, stateText, versionJson } from '../output/response-text.ts';
 import {
   decodeText,
   formatBytes,
@@ -18,10 +18,10 @@ import {
   parseBytes,
   previewBytes,
   toBase64Url,
-} from '../bytes-text.ts';
+} from '../output/bytes-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { Interrupt } from '../interrupt.ts';
-import { ProgressLine, percentText } from '../progress-line.ts';
+import { ProgressLine, percentText } from '../output/progress-line.ts';
 import {
   addKeyOptions,
   encodingOf,
@@ -33,11 +33,11 @@ import {
   replicasOption,
   type StrengthFlags,
   strengthOf,
-} from '../request-options.ts';
-import { scanThrough } from '../resumed-scan.ts';
+} from '../client/request-options.ts';
+import { scanThrough } from '../client/resumed-scan.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { clusterCommand } from '../suggested-command.ts';
-import { lineColumns, type Terminal, UsageError } from '../terminal.ts';
+import { clusterCommand } from '../output/suggested-command.ts';
+import { lineColumns, type Terminal, UsageError } from '../output/terminal.ts';
 
 interface ScanFlags extends KeyFlags, StrengthFlags {
   readonly prefix?: string;

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { useScriptedNode } from '../../../test/support/scripted-node.ts';
+import { useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 
 const { run } = useScriptedNode();
 

@@ -3,17 +3,17 @@
 import { type Command, Option } from 'commander';
 import { asWritten, type Config, canonicalConfiguration } from '../../config/config.ts';
 import { ConfigError } from '../../config/config-error.ts';
-import type { ClusterMap } from '../../core/layout/cluster-map.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import type { Node as NodeType } from '../../node/node.ts';
 import type { Logger } from '../../observe/log.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
-import { tuneGarbageCollection } from '../garbage-collection.ts';
-import { HostNodes, planHostNodes } from '../host-nodes.ts';
-import type { NodeLog } from '../node-log.ts';
+import { tuneGarbageCollection } from '../server/garbage-collection.ts';
+import { HostNodes, planHostNodes } from '../server/host-nodes.ts';
+import type { NodeLog } from '../server/node-log.ts';
 import type { CommandContext } from '../run-command.ts';
-import { addServerOptions, loadConfig, type ServerFlags } from '../server-settings.ts';
-import { onStopSignal } from '../stop-signals.ts';
-import type { Terminal } from '../terminal.ts';
+import { addServerOptions, loadConfig, type ServerFlags } from '../server/server-settings.ts';
+import { onStopSignal } from '../server/stop-signals.ts';
+import type { Terminal } from '../output/terminal.ts';
 
 /** After the drain bound, this much is left for closing stores before the process ends all the same. */
 const CLOSE_GRACE_MS = 5000;
@@ -74,7 +74,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         return;
       }
       // Storage, gRPC and metrics take a while to load: not for --help, completion or a refused configuration.
-      const { openNodeLog } = await import('../node-log.ts');
+      const { openNodeLog } = await import('../server/node-log.ts');
       const nodeLog = openNodeLog(loaded.config);
       for (const warning of loaded.warnings) nodeLog.log.warn(warning);
       context.exit(await runNode(loaded.config, nodeLog, flags.exitWithParent === true));

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
 import { Node, NodeState, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { runKindred } from '../program.ts';
-import type { Terminal } from '../terminal.ts';
+import type { Terminal } from '../output/terminal.ts';
 
 const { NODE_STATE_UP: up, NODE_STATE_FAILED: failed } = NodeState;
 

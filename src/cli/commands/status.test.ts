@@ -1,7 +1,7 @@
 import { PassThrough } from 'node:stream';
 import { expect, test } from 'vitest';
-import { useScriptedNode } from '../../../test/support/scripted-node.ts';
-import { ClusterClient } from '../client.ts';
+import { useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
+import { ClusterClient } from '../client/client.ts';
 import { watchStatus } from './status.ts';
 
 const { node, run } = useScriptedNode();

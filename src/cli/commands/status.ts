@@ -2,18 +2,18 @@
 
 import type { Command } from 'commander';
 import { escapeControls } from '../../core/control-characters.ts';
-import { bytesText } from '../bytes-text.ts';
-import type { ClusterClient } from '../client.ts';
-import { clusterStatus, type NodeReport, type PeerReport, type StatusReport } from '../cluster-status.ts';
-import { type Colors, colorsOf } from '../colors.ts';
-import { formatDurationMs, parseDurationMs } from '../duration-text.ts';
+import { bytesText } from '../output/bytes-text.ts';
+import type { ClusterClient } from '../client/client.ts';
+import { clusterStatus, type NodeReport, type PeerReport, type StatusReport } from '../output/cluster-status.ts';
+import { type Colors, colorsOf } from '../output/colors.ts';
+import { formatDurationMs, parseDurationMs } from '../output/duration-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { CallFailure } from '../failure.ts';
-import { failureJson, failureText } from '../failure-text.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../request-options.ts';
+import { CallFailure } from '../client/failure.ts';
+import { failureJson, failureText } from '../output/failure-text.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { plainTable } from '../table.ts';
-import { lineColumns, redrawLine, type Terminal, UsageError, unescaped } from '../terminal.ts';
+import { plainTable } from '../output/table.ts';
+import { lineColumns, redrawLine, type Terminal, UsageError, unescaped } from '../output/terminal.ts';
 
 interface StatusFlags extends ConnectionFlags {
   /** `true`: without an interval. */

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { DiagnosticServiceDefinition, GetHotSpotsResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { runKindred } from '../program.ts';
-import type { Terminal } from '../terminal.ts';
+import type { Terminal } from '../output/terminal.ts';
 
 class BusyNode {
   readonly id: string;

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { bytes, CONTEXT, CONTEXT_TEXT, useScriptedNode } from '../../../test/support/scripted-node.ts';
+import { bytes, CONTEXT, CONTEXT_TEXT, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 
 const { node, run } = useScriptedNode();
 

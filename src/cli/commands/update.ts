@@ -8,10 +8,10 @@ import {
   type UpdateResponse,
 } from '../../gen/kindred/v1/kv.ts';
 import { Value, type WriteOptions } from '../../gen/kindred/v1/types.ts';
-import { dotJson, keyJson, writeReportJson, writeReportText } from '../answer-text.ts';
-import { parseBytes, toBase64Url } from '../bytes-text.ts';
+import { dotJson, keyJson, writeReportJson, writeReportText } from '../output/response-text.ts';
+import { parseBytes, toBase64Url } from '../output/bytes-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { mergedJson, mergedLines } from '../merged-text.ts';
+import { mergedJson, mergedLines } from '../output/merged-text.ts';
 import {
   addWriteOptions,
   collect,
@@ -21,9 +21,9 @@ import {
   requestIdText,
   type WriteFlags,
   writeOptionsOf,
-} from '../request-options.ts';
+} from '../client/request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { type Terminal, UsageError } from '../terminal.ts';
+import { type Terminal, UsageError } from '../output/terminal.ts';
 import { ttlOf } from './write.ts';
 
 interface UpdateFlags extends WriteFlags {

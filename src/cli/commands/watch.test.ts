@@ -7,7 +7,7 @@ import {
   found,
   raced,
   useScriptedNode,
-} from '../../../test/support/scripted-node.ts';
+} from '../../../test/support/fakes/scripted-node.ts';
 import { GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { ErrorReason } from '../../gen/kindred/v1/types.ts';
 

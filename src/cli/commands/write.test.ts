@@ -1,6 +1,6 @@
 import { Status as Code, ServerError } from 'nice-grpc';
 import { expect, test } from 'vitest';
-import { bytes, CONTEXT, CONTEXT_TEXT, useScriptedNode } from '../../../test/support/scripted-node.ts';
+import { bytes, CONTEXT, CONTEXT_TEXT, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 import { BlindWrite, Durability, Handoff } from '../../gen/kindred/v1/types.ts';
 
 const { node, run } = useScriptedNode();

@@ -15,12 +15,12 @@ import {
   type WriteOptions,
   type WriteReport,
 } from '../../gen/kindred/v1/types.ts';
-import { dotJson, keyJson, ReplicaNames, writeReportJson, writeReportText } from '../answer-text.ts';
-import { toBase64Url } from '../bytes-text.ts';
-import { parseDurationMs } from '../duration-text.ts';
+import { dotJson, keyJson, ReplicaNames, writeReportJson, writeReportText } from '../output/response-text.ts';
+import { toBase64Url } from '../output/bytes-text.ts';
+import { parseDurationMs } from '../output/duration-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { UINT32_MAX, wholeNumber } from '../number-options.ts';
-import type { RangeDeletionFlags } from '../range-deletion.ts';
+import type { RangeDeletionFlags } from '../client/range-deletion.ts';
 import {
   addConditionOptions,
   addWriteOptions,
@@ -35,9 +35,9 @@ import {
   valueBytesOf,
   type WriteFlags,
   writeOptionsOf,
-} from '../request-options.ts';
+} from '../client/request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
-import { type Terminal, UsageError } from '../terminal.ts';
+import { type Terminal, UsageError } from '../output/terminal.ts';
 
 interface PutFlags extends WriteFlags, ConditionFlags {
   readonly file?: string;
@@ -172,7 +172,7 @@ function addDeleteCommand(program: Command, context: CommandContext): void {
     )
     .action(async (keyText: string | undefined, flags: RangeDeletionFlags) => {
       if (keyText === undefined) {
-        const { deleteRange } = await import('../range-deletion.ts');
+        const { deleteRange } = await import('../client/range-deletion.ts');
         await runClientCommand(
           context,
           flags,

@@ -3,9 +3,9 @@
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { makeDirectory } from '../../storage/make-directory.ts';
+import { makeDirectory } from '../../storage/data-directory/make-directory.ts';
 import { expandHome } from '../home-path.ts';
-import { UsageError } from '../terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 import { isDevNode, NODES_MAX, numberOf } from './port-plan.ts';
 
 const folderDefault = './.kindred/dev';

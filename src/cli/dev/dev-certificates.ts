@@ -4,7 +4,7 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { authorityName, initAuthority, issueInto, pairPaths } from '../certificate-folder.ts';
-import { shellWord } from '../suggested-command.ts';
+import { shellWord } from '../output/suggested-command.ts';
 
 /** `cluster.id` of every development cluster. */
 export const devClusterId = 'dev';

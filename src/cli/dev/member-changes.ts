@@ -1,8 +1,8 @@
 /** `add`, `remove n3` and `replace n2`, typed while `kindred dev` runs: what an operator does with `kindred cluster`, step by step. */
 
 import { ClusterServiceDefinition, MemberState, PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
-import { endText, planText, progressText } from '../cluster-text.ts';
-import { askClusterStatus, watchChange } from '../watch-change.ts';
+import { endText, planText, progressText } from '../output/cluster-text.ts';
+import { askClusterStatus, watchChange } from '../output/watch-change.ts';
 import type { DataFolder } from './data-folder.ts';
 import type { DevCluster } from './dev-cluster.ts';
 import type { PromptClient } from './prompt-client.ts';

@@ -1,7 +1,7 @@
 /** The logs of several nodes as one that people can read: JSON lines in, one coloured line each out. */
 
 import { escapeControls } from '../../core/control-characters.ts';
-import type { Colors } from '../colors.ts';
+import type { Colors } from '../output/colors.ts';
 
 /** Functions that colour text, or leave it as it is. */
 

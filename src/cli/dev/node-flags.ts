@@ -1,7 +1,7 @@
 /** The flags of `kindred dev`, and the `kindred server` flags that they mean for each node. */
 
 import { join } from 'node:path';
-import type { ServerFlags } from '../server-settings.ts';
+import type { ServerFlags } from '../server/server-settings.ts';
 import { type DevCertificates, devClusterId } from './dev-certificates.ts';
 import { type NodePorts, planPorts, portsOf } from './port-plan.ts';
 

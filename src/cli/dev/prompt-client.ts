@@ -1,11 +1,11 @@
 /** The prompt of `kindred dev` as a client of its own cluster: runs `get`, `put` and similar commands, and explains failures. */
 
 import { Readable } from 'node:stream';
-import { ClusterClient } from '../client.ts';
-import { connectionSettings } from '../connection-settings.ts';
-import { CallFailure } from '../failure.ts';
-import { failureText } from '../failure-text.ts';
-import { type Terminal, UsageError } from '../terminal.ts';
+import { ClusterClient } from '../client/client.ts';
+import { connectionSettings } from '../client/connection-settings.ts';
+import { CallFailure } from '../client/failure.ts';
+import { failureText } from '../output/failure-text.ts';
+import { type Terminal, UsageError } from '../output/terminal.ts';
 import { clientName, type DevCertificates } from './dev-certificates.ts';
 
 /** Runs a `kindred` command line in this process, and returns its exit code. */

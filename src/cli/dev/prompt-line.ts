@@ -1,6 +1,6 @@
 /** Lines typed at the prompt of `kindred dev`. */
 
-import { UsageError } from '../terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 
 /** The `kindred` commands that the prompt runs against its own cluster. Each of them finishes without further input. */
 export const CLIENT_COMMANDS: readonly string[] = [

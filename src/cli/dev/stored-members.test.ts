@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { ChangeStep, ClusterMap } from '../../core/layout/cluster-map.ts';
+import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { planStart, type StoredNode } from './stored-members.ts';
 
 const founders = ['n1', 'n2', 'n3'];

@@ -5,7 +5,7 @@
 
 import { open, readFile, rename, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { UsageError } from '../terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 import { fileLines } from './line-reader.ts';
 import { crcText, ExportCheck, IncompleteExport, noRecords, withRecord } from './record-lines.ts';
 

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { AccessServiceDefinition, GetAccessResponse } from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
-import type { ClusterClient } from '../client.ts';
-import { CallFailure } from '../failure.ts';
-import { UsageError } from '../terminal.ts';
+import type { ClusterClient } from '../client/client.ts';
+import { CallFailure } from '../client/failure.ts';
+import { UsageError } from '../output/terminal.ts';
 import {
   type BackupBucket,
   type BackupFile,

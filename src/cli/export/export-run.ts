@@ -1,10 +1,10 @@
 /** Exports a range of keys through any of several nodes: when one fails, the export goes on through the next, where it was. */
 
 import type { ExportRequest } from '../../gen/kindred/v1/export.ts';
-import type { ClusterClient } from '../client.ts';
-import { CallFailure } from '../failure.ts';
+import type { ClusterClient } from '../client/client.ts';
+import { CallFailure } from '../client/failure.ts';
 import { type ExportedPart, ExportNode } from './export-stream.ts';
-import { isPassing, Patience } from './patience.ts';
+import { isPassing, Patience } from './retry-budget.ts';
 
 /**
  * Whether the node knows no such bucket only because its cluster map is older than the one with this number, which has it. That

@@ -5,7 +5,7 @@ import { createServer, ServerError, Status } from 'nice-grpc';
 import { afterEach, expect, test, vi } from 'vitest';
 import { ExportRequest, ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
 import { ExportNode } from './export-stream.ts';
-import { isPassing } from './patience.ts';
+import { isPassing } from './retry-budget.ts';
 
 const ends: (() => unknown)[] = [];
 afterEach(async () => {

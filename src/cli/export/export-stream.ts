@@ -3,8 +3,8 @@
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import { connectivityState } from '@grpc/grpc-js';
 import { type Channel, ClientError, createChannel, createClient, Metadata, Status } from 'nice-grpc';
-import { encodeMessage } from '../../client-port/encode-message.ts';
-import { codeText } from '../../client-port/status-code.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
 import {
   ExportRequest,
   ExportResponse,
@@ -18,11 +18,11 @@ import {
   type PipelineResponse,
 } from '../../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
-import type { ClusterClient } from '../client.ts';
-import { type CallFailure, callFailure, itemFailure } from '../failure.ts';
-import { credentialsOf } from '../grpc-credentials.ts';
-import { CallError, checkToken } from '../node-connection.ts';
-import { proxyOf } from '../proxy.ts';
+import type { ClusterClient } from '../client/client.ts';
+import { type CallFailure, callFailure, itemFailure } from '../client/failure.ts';
+import { credentialsOf } from '../client/grpc-credentials.ts';
+import { CallError, checkToken } from '../client/node-connection.ts';
+import { proxyOf } from '../client/proxy.ts';
 
 /** Records stay encoded here, because only record-json.ts looks into them. */
 export interface ExportedPart extends Omit<ExportResponse, 'records'> {

@@ -4,7 +4,7 @@ import { type AddressInfo, createServer as createSocketServer, type Socket } fro
 import { createServer, ServerError, Status } from 'nice-grpc';
 import { afterEach, expect, test } from 'vitest';
 import { ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
-import { ClusterClient } from '../client.ts';
+import { ClusterClient } from '../client/client.ts';
 import { ImportRun, type ImportTotals, type RecordLine } from './import-run.ts';
 
 const ends: (() => unknown)[] = [];

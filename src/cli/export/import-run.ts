@@ -5,10 +5,10 @@
 
 import type { ImportResponse } from '../../gen/kindred/v1/export.ts';
 import { ItemStatus } from '../../gen/kindred/v1/types.ts';
-import type { ClusterClient } from '../client.ts';
-import { CallFailure, itemFailure } from '../failure.ts';
+import type { ClusterClient } from '../client/client.ts';
+import { CallFailure, itemFailure } from '../client/failure.ts';
 import { ExportNode, pieceMessages, recordsMessage } from './export-stream.ts';
-import { isPassing, Patience } from './patience.ts';
+import { isPassing, Patience } from './retry-budget.ts';
 import { recordBytes } from './record-json.ts';
 
 /** A line with a record. */

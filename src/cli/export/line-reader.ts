@@ -4,7 +4,7 @@ import { createReadStream } from 'node:fs';
 import { Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
 import { encodingOf } from '../../config/text-encoding.ts';
-import { UsageError } from '../terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 
 /** Longer than any record: four times 8 MiB in base64. */
 const lineBytesMax = 128 * 1024 * 1024;

@@ -4,7 +4,7 @@ import { createWriteStream } from 'node:fs';
 import { open, stat, truncate } from 'node:fs/promises';
 import { finished } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
-import { printData, type Terminal, UsageError } from '../terminal.ts';
+import { printData, type Terminal, UsageError } from '../output/terminal.ts';
 
 export interface LineOutput {
   /** Resolves when more may be written. */

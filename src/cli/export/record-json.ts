@@ -15,7 +15,7 @@ import {
 } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
 import { descriptors } from '../../gen/descriptors.ts';
-import { UsageError } from '../terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 
 const registry = createFileRegistry(fromBinary(FileDescriptorSetSchema, descriptors));
 const schema = registry.getMessage('kindred.v1.ExportedRecord') as DescMessage;

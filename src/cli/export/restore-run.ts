@@ -7,9 +7,9 @@ import {
   GetAccessResponse,
 } from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
-import type { ClusterClient } from '../client.ts';
-import { CallFailure } from '../failure.ts';
-import { UsageError } from '../terminal.ts';
+import type { ClusterClient } from '../client/client.ts';
+import { CallFailure } from '../client/failure.ts';
+import { UsageError } from '../output/terminal.ts';
 import { type BackupBucket, type BackupManifest, fileProblem } from './backup-folder.ts';
 import { ImportRun, type ImportTotals, type RecordLine } from './import-run.ts';
 import { fileLines } from './line-reader.ts';

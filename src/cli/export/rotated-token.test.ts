@@ -3,10 +3,10 @@
 import { createServer, ServerError, Status } from 'nice-grpc';
 import { expect, onTestFinished, test } from 'vitest';
 import { ExportRequest, ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
-import { ClusterClient } from '../client.ts';
-import type { CallFailure } from '../failure.ts';
+import { ClusterClient } from '../client/client.ts';
+import type { CallFailure } from '../client/failure.ts';
 import { ExportNode } from './export-stream.ts';
-import { isPassing } from './patience.ts';
+import { isPassing } from './retry-budget.ts';
 
 test('a stream whose token has expired is retried only if there is a new token', async () => {
   let token = 'first';

@@ -2,7 +2,7 @@
 
 import { createServer, type Server, ServerError, Status } from 'nice-grpc';
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
-import { runCommandLine } from '../../../test/support/scripted-node.ts';
+import { runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
 import { BucketServiceDefinition } from '../../gen/kindred/v1/bucket.ts';
 import { KeyValueServiceDefinition, type Operation, type PutRequest } from '../../gen/kindred/v1/kv.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';

@@ -17,11 +17,11 @@ import {
   ReadOptions,
   WriteOptions,
 } from '../../gen/kindred/v1/types.ts';
-import type { ClusterClient } from '../client.ts';
+import type { ClusterClient } from '../client/client.ts';
 import { isOutdated } from '../export/export-run.ts';
 import { ExportNode } from '../export/export-stream.ts';
-import { isPassing, Patience } from '../export/patience.ts';
-import { CallFailure, itemFailure } from '../failure.ts';
+import { isPassing, Patience } from '../export/retry-budget.ts';
+import { CallFailure, itemFailure } from '../client/failure.ts';
 import type { Entry } from './row-mapping.ts';
 import { WriteQueue } from './write-queue.ts';
 

@@ -1,7 +1,7 @@
 /** Reads CSV and TSV as spreadsheets, PowerShell and databases write them. Papa Parse splits the text into cells. */
 
 import Papa from 'papaparse';
-import { UsageError } from '../terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 import { type Input, lineBreakOf } from './input-text.ts';
 import { type BadRow, type Field, findName, type Note, namesText, type Row, rowLengthMax } from './row.ts';
 

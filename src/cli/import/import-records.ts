@@ -2,16 +2,16 @@
 
 import { Readable } from 'node:stream';
 import { grouped } from '../../core/coordinator/failure.ts';
-import type { ClusterClient } from '../client.ts';
+import type { ClusterClient } from '../client/client.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { ImportRun, type ImportTotals, type RecordLine } from '../export/import-run.ts';
 import { fileLines, linesOf } from '../export/line-reader.ts';
 import { recordBytes } from '../export/record-json.ts';
 import { ExportCheck, IncompleteExport } from '../export/record-lines.ts';
 import { Interrupt } from '../interrupt.ts';
-import { ProgressLine, recordsText } from '../progress-line.ts';
-import { clusterCommand } from '../suggested-command.ts';
-import { type Terminal, UsageError } from '../terminal.ts';
+import { ProgressLine, recordsText } from '../output/progress-line.ts';
+import { clusterCommand } from '../output/suggested-command.ts';
+import { type Terminal, UsageError } from '../output/terminal.ts';
 import type { Input } from './input-text.ts';
 import type { ImportFlags } from './row-options.ts';
 

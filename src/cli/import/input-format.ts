@@ -1,6 +1,6 @@
 /** Detects the format of an input from its first characters, and starts the reader for that format. */
 
-import { UsageError } from '../terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 import type { CsvOptions } from './csv-rows.ts';
 import { dynamodbRow } from './dynamodb-item.ts';
 import type { Input } from './input-text.ts';

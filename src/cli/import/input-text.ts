@@ -5,7 +5,7 @@ import { stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
 import { encodingOf } from '../../config/text-encoding.ts';
 import { decompressed } from '../export/line-reader.ts';
-import { UsageError } from '../terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 
 /** An input whose beginning has been read, so that its format can be detected without reading it twice. */
 export interface Input {

@@ -3,7 +3,7 @@
  * each value, but what is stored is always the source text. Parsing and serializing it would round large numbers.
  */
 
-import { UsageError } from '../terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 import { countLineBreaks, type Input } from './input-text.ts';
 import { type Field, rowLengthMax } from './row.ts';
 

@@ -3,7 +3,7 @@
 import { Readable } from 'node:stream';
 import { gzipSync } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { decodeText } from '../bytes-text.ts';
+import { decodeText } from '../output/bytes-text.ts';
 import type { Format, ReadOptions } from './input-format.ts';
 import { openStream } from './input-text.ts';
 import { RowImport } from './row-import.ts';

@@ -2,7 +2,7 @@
 
 import { grouped } from '../../core/coordinator/failure.ts';
 import { RenewedSet } from '../../core/renewed-map.ts';
-import { UsageError } from '../terminal.ts';
+import { UsageError } from '../output/terminal.ts';
 import type { BulkWriter, WriteOutcome } from './bulk-writer.ts';
 import {
   detectFormat,

@@ -1,8 +1,8 @@
 /** Chooses the key and the value of each row, from the options and from the field names of the first row. */
 
 import { grouped } from '../../core/coordinator/failure.ts';
-import { decodeText } from '../bytes-text.ts';
-import { UsageError } from '../terminal.ts';
+import { decodeText } from '../output/bytes-text.ts';
+import { UsageError } from '../output/terminal.ts';
 import { type BadRow, type Field, findName, namesText, type Row } from './row.ts';
 
 export interface MappingOptions {

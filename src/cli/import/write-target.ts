@@ -4,7 +4,7 @@ import { loadHash64 } from '../../env/xxhash.ts';
 import { BucketServiceDefinition, ConflictPolicy } from '../../gen/kindred/v1/bucket.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { BlindWrite } from '../../gen/kindred/v1/types.ts';
-import type { ClusterClient } from '../client.ts';
+import type { ClusterClient } from '../client/client.ts';
 import type { WriteTarget } from './bulk-writer.ts';
 
 export interface TargetOptions {

@@ -1,8 +1,8 @@
 /** The cluster map after a change of permissions. Nobody gets other keys by it, so it takes a single map, at any time. */
 
-import type { BucketChange } from '../layout/change-bucket.ts';
-import { followedBy } from '../layout/change-steps.ts';
-import type { ClusterMap } from '../layout/cluster-map.ts';
+import type { BucketChange } from '../cluster-map/change-bucket.ts';
+import { followedBy } from '../cluster-map/change-steps.ts';
+import type { ClusterMap } from '../cluster-map/cluster-map.ts';
 import type { AccessPolicy } from './access-policy.ts';
 import { type AccessChange, changeAccess } from './change-access.ts';
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { testBucket } from '../../../test/support/client-port.ts';
+import { testBucket } from '../../../test/support/grpc/client-port.ts';
 import { replicaId } from '../identity.ts';
 import { type ClientIntent, decide } from './coordinated-update.ts';
 import type { VersionedRecord } from './record.ts';

@@ -1,6 +1,6 @@
 /**
  * Why an operation did not get the requested answer. Each failure says what was needed and what was available, and whether a
- * write was certainly not applied. `src/client-port/status.ts` translates failures for gRPC; `docs/reference/errors.md` has the table for
+ * write was certainly not applied. `src/grpc-server/status.ts` translates failures for gRPC; `docs/reference/errors.md` has the table for
  * users.
  */
 

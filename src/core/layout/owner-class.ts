@@ -6,7 +6,7 @@
  */
 
 import { assert } from '../assert.ts';
-import type { ChangeStep, ClusterMap } from './cluster-map.ts';
+import type { ChangeStep, ClusterMap } from '../cluster-map/cluster-map.ts';
 
 /** Copies that a key can have. */
 export const copiesMax = 15;

@@ -4,7 +4,7 @@
  */
 
 import type { PartitionId } from '../identity.ts';
-import type { KeyPartition } from './voting-stores.ts';
+import type { KeyPartition } from '../cluster-map/voting-stores.ts';
 
 export class PartitionTable<Value> {
   /** By number of copies, then by partition. */

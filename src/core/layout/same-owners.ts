@@ -3,7 +3,7 @@
  * other.
  */
 
-import type { ClusterMap } from './cluster-map.ts';
+import type { ClusterMap } from '../cluster-map/cluster-map.ts';
 import type { LayoutMember } from './layout.ts';
 
 /** Also false where only a look at all partitions could tell. A bucket that only one of the maps has does not matter. */

@@ -4,7 +4,7 @@
  * (`test/model/consensus`).
  */
 
-import type { AgreedRecord } from './agreed-record.ts';
+import type { AgreedRecord } from './linearizable-record.ts';
 import { allOwners, isMajority, meetsMajorities, type OwnerGroups } from './owner-groups.ts';
 import type { ShownState } from './shown-state.ts';
 

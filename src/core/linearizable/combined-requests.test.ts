@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { AgreedRecord } from './agreed-record.ts';
+import type { AgreedRecord } from './linearizable-record.ts';
 import type { Asking, OwnersCall } from './asking.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership } from './leadership.ts';

@@ -4,7 +4,7 @@
  * revision.
  */
 
-import type { AgreedRecord } from './agreed-record.ts';
+import type { AgreedRecord } from './linearizable-record.ts';
 import type { Asking } from './asking.ts';
 import { settle } from './key-agreement.ts';
 import { decideRequest, type KeyRequest, type RequestRules, type WaitingRequest } from './key-request.ts';

@@ -7,7 +7,7 @@
  * the age of a value.
  */
 
-import type { AgreedRecord } from './agreed-record.ts';
+import type { AgreedRecord } from './linearizable-record.ts';
 
 /** What a leader knows about time while it works on one key. */
 export interface ExpiryClock {

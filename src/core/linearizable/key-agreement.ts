@@ -1,6 +1,6 @@
 /** How a leader learns the state of a key, changes it, and makes sure that a majority of the owners holds it. */
 
-import type { AgreedRecord } from './agreed-record.ts';
+import type { AgreedRecord } from './linearizable-record.ts';
 import type { Asking, ReportedDamage } from './asking.ts';
 import type { Leadership, LedKey } from './leadership.ts';
 import { newestOf, stateOf } from './shown-state.ts';

@@ -23,7 +23,7 @@ import {
   sizeOf,
 } from '../crdt/fields.ts';
 import { StateReader, StateWriter } from '../crdt/state-codec.ts';
-import type { AgreedRecord } from './agreed-record.ts';
+import type { AgreedRecord } from './linearizable-record.ts';
 import { agreedWriter } from './revision-context.ts';
 import { countTotal, isTotals, type TotalChange, type TotalRefusal } from './running-totals.ts';
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type AgreedRecord, absentSince } from './agreed-record.ts';
+import { type AgreedRecord, absentSince } from './linearizable-record.ts';
 import { noRequests, type RequestMark, withRequest } from './applied-requests.ts';
 import { type Condition, decideRequest, type KeyRequest, type RequestRules } from './key-request.ts';
 

@@ -1,6 +1,6 @@
 /** What a client asks of a linearizable key, and what the leader makes of it. */
 
-import type { AgreedRecord } from './agreed-record.ts';
+import type { AgreedRecord } from './linearizable-record.ts';
 import { findRequest, type RequestMark, withRequest } from './applied-requests.ts';
 import { isRevisionFloor } from './revision-floor.ts';
 

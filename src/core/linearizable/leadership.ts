@@ -3,7 +3,7 @@
  * promised a greater one, or when the partition gets other owners. Then the process drops all of this.
  */
 
-import type { AgreedRecord } from './agreed-record.ts';
+import type { AgreedRecord } from './linearizable-record.ts';
 import { requestsMax } from './applied-requests.ts';
 import type { WaitingRequest } from './key-request.ts';
 import type { OwnerGroups } from './owner-groups.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type AgreedRecord, absentSince } from './agreed-record.ts';
+import { type AgreedRecord, absentSince } from './linearizable-record.ts';
 import { noRequests } from './applied-requests.ts';
 import type { OwnersCall } from './asking.ts';
 import type { KeyRequest } from './key-request.ts';

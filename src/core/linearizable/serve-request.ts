@@ -1,6 +1,6 @@
 /** How a leader carries out the request of a client. */
 
-import type { AgreedRecord } from './agreed-record.ts';
+import type { AgreedRecord } from './linearizable-record.ts';
 import type { Asking } from './asking.ts';
 import { waitForTurn, withWaiting } from './combined-requests.ts';
 import { type ExpiryClock, expires, onCurrentClock, remainingMicros } from './expiry.ts';

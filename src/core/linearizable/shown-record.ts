@@ -5,8 +5,8 @@ import { emptyClock } from '../causality/clocks.ts';
 import type { VersionedRecord } from '../causality/record.ts';
 import { decodeRecord } from '../causality/record-codec.ts';
 import type { TypedState } from '../crdt/typed-state.ts';
-import type { AgreedRecord } from './agreed-record.ts';
-import { decodeAgreedRecord, isAgreedRecord } from './agreed-record-codec.ts';
+import type { AgreedRecord } from './linearizable-record.ts';
+import { decodeAgreedRecord, isAgreedRecord } from './linearizable-record-codec.ts';
 import { decodeContent } from './key-content.ts';
 import { clockOfRevision, dotOfRevision } from './revision-context.ts';
 

@@ -4,7 +4,7 @@
  */
 
 import { expect, test } from 'vitest';
-import { SeededRandom } from '../../../test/support/seeded-random.ts';
+import { SeededRandom } from '../../../test/support/fakes/seeded-random.ts';
 import { formatIn, formatNews, formatToHold, formatToWrite } from './storage-format.ts';
 
 type Rule = 'held-by-all' | 'refuse-older' | 'adopt' | 'cut-older' | 'refuse-directory';

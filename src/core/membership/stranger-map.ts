@@ -5,7 +5,7 @@
  */
 
 import type { NodeId } from '../identity.ts';
-import { type ClusterMap, membersOf } from '../layout/cluster-map.ts';
+import { type ClusterMap, membersOf } from '../cluster-map/cluster-map.ts';
 
 type KnownMap = Pick<ClusterMap, 'number' | 'origin' | 'partitions' | 'present' | 'change'>;
 

@@ -10,7 +10,7 @@
  */
 
 import { assert } from '../assert.ts';
-import { type BackgroundClass, backgroundClasses } from './throttle.ts';
+import { type BackgroundClass, backgroundClasses } from '../rate-limit/throttle.ts';
 
 /** What a node is doing at one moment. */
 export interface NodeLoad {

@@ -8,7 +8,7 @@
  * - aged: dead for longer than the grace by the hybrid clock. Says nothing about the other replicas.
  * - confirmed: compared with every other home since it arrived here, so that all hold it. Aged and confirmed, it is left out
  *   of listings: replicas that have collected it and those that have not do not repair each other.
- * - collectable: and a grace of running time has passed since (peer-comparisons.ts), so that no message or hint from before is
+ * - collectable: and a grace of running time has passed since (peer-exchanges.ts), so that no message or hint from before is
  *   still on its way, and the stores compared with are fenced. It is answered as absent.
  * - deletable: and a while longer, so that the other homes answer absent too before the first one deletes.
  *

@@ -3,7 +3,7 @@
 import { isLive, type VersionedRecord } from '../causality/record.ts';
 import { decodeRecord } from '../causality/record-codec.ts';
 import { isLiveState } from '../crdt/typed-state.ts';
-import { isAgreedRecord } from '../linearizable/agreed-record-codec.ts';
+import { isAgreedRecord } from '../linearizable/linearizable-record-codec.ts';
 import { decodeShownRecord } from '../linearizable/shown-record.ts';
 import { deathOfEncoded } from '../repair/tombstone.ts';
 

@@ -39,7 +39,7 @@ export interface ResumePoint {
   readonly plan: number;
   /** The number of the cluster map: `others` holds under no other one. */
   readonly map: number;
-  /** In the order of the list: see followed-homes.ts. Empty: nothing is known, and the watch has to begin anew. */
+  /** In the order of the list: see followed-replicas.ts. Empty: nothing is known, and the watch has to begin anew. */
   readonly places: readonly FollowedPlace[];
   /** Other homes of the same partitions: all that they held up to there is known. */
   readonly others: readonly LogPlace[];

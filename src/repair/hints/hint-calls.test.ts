@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { brokenDisk } from '../../../test/support/controlled-engine.ts';
-import { a, bucket, keyOf, openStore, written } from '../../../test/support/hinting-node.ts';
+import { brokenDisk } from '../../../test/support/fakes/controlled-engine.ts';
+import { a, bucket, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
 import { MalformedError } from '../../core/binary.ts';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
 import { nodeId } from '../../core/identity.ts';

@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { a, b, bucket, keyOf, openStore, written } from '../../../test/support/hinting-node.ts';
+import { a, b, bucket, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
 import { HintKeeper } from './hint-keeper.ts';
 

@@ -8,7 +8,7 @@ import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { HintOutcome } from '../../core/repair/hint.ts';
 import { EngineError } from '../../storage/engine.ts';
-import type { HintStore } from '../../storage/hint-store.ts';
+import type { HintStore } from '../../storage/stores/hint-store.ts';
 
 /** Why a hint is dropped. Anti-entropy then has to repair its target. */
 export type DroppedHint =

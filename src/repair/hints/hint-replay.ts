@@ -9,14 +9,14 @@
  */
 
 import type { NodeId } from '../../core/identity.ts';
-import type { Throttle } from '../../core/repair/throttle.ts';
-import { TokenBucket } from '../../core/repair/token-bucket.ts';
+import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import { TokenBucket } from '../../core/rate-limit/token-bucket.ts';
 import type { Env, Timer } from '../../env/env.ts';
-import type { HintOrder } from '../../storage/hint-format.ts';
-import type { Hint, HintStore } from '../../storage/hint-store.ts';
+import type { HintOrder } from '../../storage/stores/hint-format.ts';
+import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';
 import type { DroppedHint } from './hint-keeper.ts';
-import { RefusingTargets } from './refusing-targets.ts';
-import { StraySearch } from './stray-search.ts';
+import { RefusingTargets } from './rejecting-targets.ts';
+import { StraySearch } from './misplaced-hints.ts';
 
 /** The part of a hint that its target gets. */
 export type HandedHint = Pick<Hint, 'recordKey' | 'record' | 'receiverMark'>;

@@ -20,7 +20,7 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import type { HintOutcome } from '../../core/repair/hint.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { EngineError } from '../../storage/engine.ts';
-import type { HintStore } from '../../storage/hint-store.ts';
+import type { HintStore } from '../../storage/stores/hint-store.ts';
 
 export interface HintedWriterDependencies {
   readonly hints: HintStore;

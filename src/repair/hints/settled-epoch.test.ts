@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { a, b, keyOf, openStore, type Store, written } from '../../../test/support/hinting-node.ts';
+import { a, b, keyOf, openStore, type Store, written } from '../../../test/support/services/hinting-node.ts';
 import { findSettledEpoch } from './settled-epoch.ts';
 
 function settledOf({ hints, identity }: Store): Promise<number> {

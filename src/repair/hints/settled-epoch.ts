@@ -5,7 +5,7 @@ import { makersOf } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { epochPlace, storeOf } from '../../core/identity.ts';
 import { crc32 } from '../../env/crc32.ts';
-import type { HintStore } from '../../storage/hint-store.ts';
+import type { HintStore } from '../../storage/stores/hint-store.ts';
 
 export interface SettledEpochDependencies {
   readonly hints: Pick<HintStore, 'stored'>;

@@ -1,8 +1,8 @@
 /** Hints that wait for their turn while the cluster map changes. */
 
 import { expect, test } from 'vitest';
-import { startReplay, Target } from '../../../test/support/hint-replaying.ts';
-import { a, keep, keyOf, openStore, written } from '../../../test/support/hinting-node.ts';
+import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
+import { a, keep, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
 import { nodeId } from '../../core/identity.ts';
 
 test('a hint whose key gets another owner meanwhile goes to the new owner', async () => {

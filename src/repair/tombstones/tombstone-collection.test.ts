@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { partitionId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import type { IndexedTombstone } from '../../storage/tombstone-store.ts';
+import type { IndexedTombstone } from '../../storage/stores/tombstone-store.ts';
 import { TombstoneCollection } from './tombstone-collection.ts';
-import type { JudgedPlace } from './tombstone-judge.ts';
+import type { JudgedPlace } from './tombstone-policy.ts';
 
 const graceMs = 1_000;
 const nowMs = 10_000;

@@ -1,17 +1,17 @@
 /**
  * Deletes the tombstones whose time has come. It walks over the index in small slices, again and again, and gives way to
- * everything else. tombstone-judge.ts decides what may go. A record is removed in one piece with its part of the trees, and only
+ * everything else. tombstone-policy.ts decides what may go. A record is removed in one piece with its part of the trees, and only
  * if nothing is being written to it.
  */
 
 import { MalformedError } from '../../core/binary.ts';
-import { isAgreedRecord, mayGo } from '../../core/linearizable/agreed-record-codec.ts';
-import type { Throttle } from '../../core/repair/throttle.ts';
+import { isAgreedRecord, mayGo } from '../../core/linearizable/linearizable-record-codec.ts';
+import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import type { Env, Timer } from '../../env/env.ts';
-import type { StoredRead } from '../../storage/record-store.ts';
-import type { Collected, IndexedTombstone, TombstoneStore } from '../../storage/tombstone-store.ts';
-import type { ComparisonLog } from '../comparison/comparison-log.ts';
-import type { JudgedPlace, TombstoneJudge } from './tombstone-judge.ts';
+import type { StoredRead } from '../../storage/stores/record-store.ts';
+import type { Collected, IndexedTombstone, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
+import type { ComparisonLog } from '../anti-entropy/exchange-log.ts';
+import type { JudgedPlace, TombstoneJudge } from './tombstone-policy.ts';
 
 /** The parts of this node's records that collection needs. */
 export interface CollectedRecords<Place extends JudgedPlace> {

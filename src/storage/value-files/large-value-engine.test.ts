@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { SeededRandom } from '../../../test/support/seeded-random.ts';
+import { SeededRandom } from '../../../test/support/fakes/seeded-random.ts';
 import type { Timer } from '../../env/env.ts';
 import type { EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
-import { openLsmEngine } from '../lsm.ts';
-import { openMemoryEngine } from '../memory.ts';
+import { openLsmEngine } from '../engines/lsm/lsm.ts';
+import { openMemoryEngine } from '../engines/memory.ts';
 import { type LargeValueOptions, withLargeValues } from './large-value-engine.ts';
 import { ValueFiles } from './value-files.ts';
 

@@ -16,7 +16,7 @@ import type {
   KeyRange,
   StorageEngine,
 } from '../engine.ts';
-import { engineError, FailStop } from '../engine-failure.ts';
+import { engineError, FailStop } from '../engines/engine-failure.ts';
 import { ValueCollection, type ValueMove } from './value-collection.ts';
 import { type FoundValue, ValueFiles } from './value-files.ts';
 import { encodePlace, isSamePlace, placeIn } from './value-place.ts';

@@ -11,7 +11,7 @@ import { History } from './history.ts';
 import { nextLayout, wantOthers } from './layouts.ts';
 import { takeRound } from './leader.ts';
 import { serveCall } from './owner.ts';
-import { anyOwner, collect, handOver, mend, repair, repairAll, report } from './upkeep.ts';
+import { anyOwner, collect, handOver, mend, repair, repairAll, report } from './maintenance.ts';
 import { endWait, hearAnswer } from './waits.ts';
 import { type Counts, type Node, type Trace, World } from './world.ts';
 

@@ -1,6 +1,6 @@
 /** What one run is about, and how much goes wrong in it. */
 
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 
 export type Theme =
   | 'all'

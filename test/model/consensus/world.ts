@@ -1,7 +1,7 @@
 /** The state of one run: nodes with their disks, the messages under way, and the layouts that there have been. */
 
 import type { OwnerAnswer, OwnerCall } from '../../../src/core/linearizable/acceptor.ts';
-import type { AgreedRecord } from '../../../src/core/linearizable/agreed-record.ts';
+import type { AgreedRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import type { Leadership, LedKey } from '../../../src/core/linearizable/leadership.ts';
 import type { OwnerGroups } from '../../../src/core/linearizable/owner-groups.ts';
 import {
@@ -10,7 +10,7 @@ import {
   type PartitionPromise,
 } from '../../../src/core/linearizable/partition-promise.ts';
 import type { ShownState } from '../../../src/core/linearizable/shown-state.ts';
-import { SeededRandom } from '../../support/seeded-random.ts';
+import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { type ConsensusBug, themesOfBugs } from './consensus-bugs.ts';
 import type { ClientOperation, OperationResult } from './operations.ts';
 import { drawWeather, type Weather } from './weather.ts';

@@ -11,7 +11,7 @@ import { WriteCore } from '../../../src/core/coordinator/write-core.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import { type ClusterMap, isOwner, nextOwners, ownerSets } from './cluster-map.ts';
 import { type HeldRecord, isSameHeld, mergeHeld, nothingHeld } from './held-record.ts';
-import type { OwnerLevel } from './judge.ts';
+import type { OwnerLevel } from './check.ts';
 import {
   type ClientRequest,
   keyCount,

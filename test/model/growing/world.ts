@@ -3,11 +3,11 @@
 import type { AnswerGroup } from '../../../src/core/coordinator/consistency-level.ts';
 import type { WriteCore } from '../../../src/core/coordinator/write-core.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
-import { SeededRandom } from '../../support/seeded-random.ts';
+import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { ClusterMap, Owners } from './cluster-map.ts';
 import type { GrowingBug } from './growing-bugs.ts';
 import { type HeldRecord, nothingHeld } from './held-record.ts';
-import { Judge, type OwnerLevel, type ReadPromise } from './judge.ts';
+import { Judge, type OwnerLevel, type ReadPromise } from './check.ts';
 
 export const keyCount = 2;
 /** Of messages about maps. */

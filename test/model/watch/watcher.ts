@@ -5,7 +5,7 @@ import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import { recordKeysOf } from '../../../src/core/layout/record-key.ts';
 import type { ChangeLog } from '../../../src/core/watch/change-log.ts';
-import { othersNeeded } from '../../../src/core/watch/followed-homes.ts';
+import { othersNeeded } from '../../../src/core/watch/followed-replicas.ts';
 import { laterPlaces, placesOfOthers, stillAhead } from '../../../src/core/watch/moved-watch.ts';
 import type { FollowedPlace, LogPlace, ResumePoint } from '../../../src/core/watch/resume-point.ts';
 import { type FollowedPlan, FollowedPlans } from '../../../src/watch/followed-plan.ts';

@@ -6,10 +6,10 @@
 import { type NodeId, nodeId, type PartitionId, partitionId } from '../../../src/core/identity.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { ChangeLog } from '../../../src/core/watch/change-log.ts';
-import { ComparedHomes } from '../../../src/core/watch/compared-homes.ts';
+import { ComparedHomes } from '../../../src/core/watch/compared-replicas.ts';
 import type { LogPlace } from '../../../src/core/watch/resume-point.ts';
 import type { WatchedLayout } from '../../../src/watch/followed-share.ts';
-import { SeededRandom } from '../../support/seeded-random.ts';
+import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { WatchBug } from './watch-bugs.ts';
 
 export type Trace = (line: string) => void;

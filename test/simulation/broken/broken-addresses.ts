@@ -23,7 +23,7 @@ export const brokenAddresses: readonly BrokenVersion[] = [
     profile: 'addresses',
     patches: [
       {
-        file: 'src/reconfiguration/address-recorder.ts',
+        file: 'src/reconfiguration/cluster-map/address-recorder.ts',
         was: 'if (moved === map) return;',
         becomes: 'return;',
       },

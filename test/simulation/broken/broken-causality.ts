@@ -10,7 +10,7 @@ const requests = 'src/core/causality/request-memory.ts';
 
 /** The replica id is a function of the node's name, in place of chance: a new disk is taken for the old one. */
 const nodeIsReplica: Patch = {
-  file: 'src/storage/identity-store.ts',
+  file: 'src/storage/stores/identity-store.ts',
   was: '...newId(deps.env),',
   becomes:
     '...newId({ random: { id53: () => [...options.nodeId].reduce((id, letter) => id * 31 + (letter.codePointAt(0) ?? 0), 7) } }),',

@@ -37,7 +37,7 @@ export const brokenHistory: readonly BrokenVersion[] = [
     repeats: 'revisions that go back after an etcd snapshot restore',
     profile: 'restores',
     patches: [
-      { file: 'src/api/import-records.ts', was: 'await this.#deps.revisions.pass(', becomes: 'void (' },
+      { file: 'src/api/transfer/import-records.ts', was: 'await this.#deps.revisions.pass(', becomes: 'void (' },
     ],
   },
   {
@@ -47,7 +47,7 @@ export const brokenHistory: readonly BrokenVersion[] = [
     profile: 'restores',
     patches: [
       {
-        file: 'src/replica/agreed-records.ts',
+        file: 'src/replica/linearizable-records.ts',
         was: 'Math.max(collected, revisionFloor(this.#deps.roundsFrom()))',
         becomes: 'collected',
       },

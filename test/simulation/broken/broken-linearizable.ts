@@ -10,10 +10,10 @@ const leadership = 'src/core/linearizable/leadership.ts';
 const request = 'src/core/linearizable/key-request.ts';
 const serve = 'src/core/linearizable/serve-request.ts';
 const owner = 'src/linearizable/owner-client.ts';
-const promises = 'src/storage/promise-store.ts';
+const promises = 'src/storage/stores/promise-store.ts';
 const reader = 'src/linearizable/quorum-read.ts';
-const records = 'src/replica/agreed-records.ts';
-const voters = 'src/core/layout/voting-stores.ts';
+const records = 'src/replica/linearizable-records.ts';
+const voters = 'src/core/cluster-map/voting-stores.ts';
 
 const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   {

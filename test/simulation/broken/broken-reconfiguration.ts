@@ -2,9 +2,9 @@
 
 import type { BrokenVersion } from './broken-version.ts';
 
-const map = 'src/core/layout/cluster-map.ts';
-const steps = 'src/core/layout/change-steps.ts';
-const part = 'src/reconfiguration/change-part.ts';
+const map = 'src/core/cluster-map/cluster-map.ts';
+const steps = 'src/core/cluster-map/change-steps.ts';
+const part = 'src/reconfiguration/rebalance/change-part.ts';
 const repeats =
   'moving ownership without agreement: Riak hand-off, Cassandra bootstraps before CASSANDRA-2434';
 
@@ -70,7 +70,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     profile: 'churn',
     patches: [
       {
-        file: 'src/reconfiguration/map-keeper.ts',
+        file: 'src/reconfiguration/cluster-map/map-keeper.ts',
         was: 'await identity.saveClusterMap(encodeMap(map), formatOfMap(map));',
         becomes: 'if (map.number % 2 === 0) await identity.saveClusterMap(encodeMap(map), formatOfMap(map));',
       },

@@ -2,10 +2,10 @@
 
 import type { BrokenVersion } from './broken-version.ts';
 
-const trees = 'src/repair/comparison/replica-trees.ts';
+const trees = 'src/repair/anti-entropy/replica-trees.ts';
 const suspicion = 'src/core/membership/peer-suspicion.ts';
 const tombstone = 'src/core/repair/tombstone.ts';
-const liveness = 'src/membership/liveness.ts';
+const liveness = 'src/membership/liveness/liveness.ts';
 
 export const brokenRepair: readonly BrokenVersion[] = [
   {
@@ -52,7 +52,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'repair by copying: Cassandra with equal timestamps; rsync between replicas',
     patches: [
       {
-        file: 'src/repair/comparison/key-repair.ts',
+        file: 'src/repair/anti-entropy/key-repair.ts',
         was: "if (theirs.kind === 'found') {\n    const merged",
         becomes: "if (theirs.kind === 'found' && before.kind === 'absent') {\n    const merged",
       },
@@ -101,12 +101,12 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'scrubbers that copy from the first good replica',
     patches: [
       {
-        file: 'src/repair/comparison/key-repair.ts',
+        file: 'src/repair/anti-entropy/key-repair.ts',
         was: "if (theirs.kind === 'damaged' || before.kind === 'damaged') return { kind: 'damaged' };",
         becomes: "if (theirs.kind === 'damaged') return { kind: 'damaged' };",
       },
       {
-        file: 'src/repair/comparison/key-repair.ts',
+        file: 'src/repair/anti-entropy/key-repair.ts',
         was: 'await records.merge(recordKey, theirs.record, { sync: true, restoreDamaged: false });',
         becomes: 'await records.merge(recordKey, theirs.record, { sync: true, restoreDamaged: true });',
       },
@@ -135,17 +135,17 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'gc_grace_seconds of Cassandra on a node whose clock was set',
     patches: [
       {
-        file: 'src/node/wire-tombstones.ts',
+        file: 'src/node/wiring/wire-tombstones.ts',
         was: '{ log, layout }: Foundation,',
         becomes: '{ env, log, layout }: Foundation,',
       },
       {
-        file: 'src/node/wire-tombstones.ts',
+        file: 'src/node/wiring/wire-tombstones.ts',
         was: 'const runningMs = (): number => identity.running.now();',
         becomes: 'const runningMs = (): number => env.clock.wallMicros() / 1_000;',
       },
       {
-        file: 'src/node/wire-tombstones.ts',
+        file: 'src/node/wiring/wire-tombstones.ts',
         was: 'const runningMs = (): number => store.identity.running.now();',
         becomes: 'const runningMs = (): number => env.clock.wallMicros() / 1_000;',
       },
@@ -157,7 +157,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'purging at read time: a value that one replica still holds is repaired into all',
     patches: [
       {
-        file: 'src/repair/tombstones/tombstone-judge.ts',
+        file: 'src/repair/tombstones/tombstone-policy.ts',
         was: 'isCollectable(death, this.#times(place, digest64(record)), rules) &&\n      !this.#isKnownElsewhere(place, record)',
         becomes: 'true',
       },
@@ -169,7 +169,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'Cassandra: a node that comes back after gc_grace_seconds resurrects what was deleted',
     patches: [
       {
-        file: 'src/node/wire-peers.ts',
+        file: 'src/node/wiring/wire-peers.ts',
         was: 'const reason = judged.log.greeted(nodeId(peer.nodeId), peer);',
         becomes: 'const reason = void judged.log.greeted(nodeId(peer.nodeId), peer);',
       },
@@ -181,7 +181,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'Cassandra: hints that outlive gc_grace_seconds',
     patches: [
       {
-        file: 'src/node/wire-tombstones.ts',
+        file: 'src/node/wiring/wire-tombstones.ts',
         was: '(receiverMark < tombstones.collected(place.partition).mark &&',
         becomes: '(receiverMark < 0 &&',
       },
@@ -192,14 +192,14 @@ export const brokenRepair: readonly BrokenVersion[] = [
     bug: 'the peer ends a comparison without bringing to its disk what it took: a loss of power takes it back',
     repeats: 'etcd#14370: an answer that does not wait for the log',
     patches: [
-      { file: 'src/node/wire-anti-entropy.ts', was: 'await store.flush();', becomes: '' },
+      { file: 'src/node/wiring/wire-anti-entropy.ts', was: 'await store.flush();', becomes: '' },
       {
-        file: 'src/repair/comparison/comparison-peer.ts',
+        file: 'src/repair/anti-entropy/exchange-peer.ts',
         was: 'value: { key: recordKey, record, origin, sync: true, receiverMark: 0 }',
         becomes: 'value: { key: recordKey, record, origin, sync: false, receiverMark: 0 }',
       },
       {
-        file: 'src/repair/comparison/comparison-peer.ts',
+        file: 'src/repair/anti-entropy/exchange-peer.ts',
         was: "if (!reply.value.synced) return { kind: 'failed', why: 'refused', message: 'a merge was not synced' };",
         becomes: '',
       },
@@ -224,7 +224,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'hints keyed by time: CASSANDRA-6440 and others',
     patches: [
       {
-        file: 'src/storage/hint-store.ts',
+        file: 'src/storage/stores/hint-store.ts',
         was: 'keptAtMicros: older.keptAtMicros,\n      receiverMark: older.receiverMark,',
         becomes: 'keptAtMicros: this.#env.clock.wallMicros(),\n      receiverMark: how.receiverMark,',
       },
@@ -236,7 +236,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'a maximum where a minimum is needed',
     patches: [
       {
-        file: 'src/storage/hint-store.ts',
+        file: 'src/storage/stores/hint-store.ts',
         was: 'receiverMark: older.receiverMark,',
         becomes: 'receiverMark: how.receiverMark,',
       },

@@ -21,7 +21,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'a snapshot that does not wait for the log',
     patches: [
       {
-        file: 'src/node/wire-scan.ts',
+        file: 'src/node/wiring/wire-scan.ts',
         was: 'for (const _ of replica.replica.changesIn(partition)) return undefined;',
         becomes: '',
       },
@@ -98,7 +98,7 @@ const deletesWithoutContext: BrokenVersion = {
   profile: 'range-deletes',
   patches: [
     {
-      file: 'src/api/delete-range.ts',
+      file: 'src/api/scan/delete-range.ts',
       was: "causality: { $case: 'context', value: context },",
       becomes: '',
     },

@@ -2,11 +2,11 @@
 
 import type { BrokenVersion } from './broken-version.ts';
 
-const commit = 'src/storage/group-commit.ts';
+const commit = 'src/storage/engines/group-commit.ts';
 const replica = 'src/replica/replica.ts';
-const records = 'src/storage/record-store.ts';
+const records = 'src/storage/stores/record-store.ts';
 const pending = 'src/replica/pending-records.ts';
-const identity = 'src/storage/identity-store.ts';
+const identity = 'src/storage/stores/identity-store.ts';
 
 export const brokenStorage: readonly BrokenVersion[] = [
   {

@@ -9,7 +9,7 @@ import type { PlanProfile } from '../plan/seed-plan.ts';
 export interface Patch {
   /** From the root of the repository. */
   readonly file: string;
-  /** Must occur exactly once in the file. */
+  /** Must occur exactly once in the file. Line breaks, comments and trailing commas may differ. */
   readonly was: string;
   readonly becomes: string;
 }
@@ -31,7 +31,7 @@ export function patchedSource(version: BrokenVersion, file: string, source: stri
   let patched = source;
   for (const patch of version.patches) {
     if (patch.file !== file) continue;
-    const parts = patched.split(patch.was);
+    const parts = patched.split(patternOf(patch.was));
     if (parts.length !== 2) {
       throw new Error(
         `broken version ${version.name} no longer applies: update it. Its text occurs ${parts.length - 1} times in ` +
@@ -41,6 +41,18 @@ export function patchedSource(version: BrokenVersion, file: string, source: stri
     patched = parts.join(patch.becomes);
   }
   return patched;
+}
+
+const gap = String.raw`(?:\s|//.*\n|/\*[^]*?\*/)*`;
+
+/** Matches the code however it is formatted, so that a new comment or line break doesn't invalidate a patch. */
+function patternOf(code: string): RegExp {
+  const bare = code.replace(/(?<=^|\s)\/\/.*|\/\*[^]*?\*\//g, '').replace(/,(?=\s*[)\]}])/g, '');
+  const tokens = (bare.match(/\w+|\S/g) ?? []).map((token, index) => {
+    const escaped = token.replace(/\W/, '\\$&');
+    return index > 0 && ')]}'.includes(token) ? `(?:,${gap})?${escaped}` : escaped;
+  });
+  return new RegExp(tokens.join(gap));
 }
 
 /** The files that the version changes, each once. */

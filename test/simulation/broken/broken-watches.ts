@@ -18,7 +18,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'offsets that outlive the log they point into',
     patches: [
       {
-        file: 'src/node/wire-watch.ts',
+        file: 'src/node/wiring/wire-watch.ts',
         was: 'nextName: () => clock.tick(0),',
         becomes: 'nextName: () => 1,',
       },
@@ -49,7 +49,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
       'replicas that take over at the newest offset that they were told, whatever the consumer has read',
     patches: [
       {
-        file: 'src/core/watch/compared-homes.ts',
+        file: 'src/core/watch/compared-replicas.ts',
         was: 'endedAt <= position && place !== undefined',
         becomes: 'place !== undefined',
       },
@@ -73,7 +73,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'a copy and the offset behind it that are read in the wrong order',
     patches: [
       {
-        file: 'src/repair/comparison/comparison-run.ts',
+        file: 'src/repair/anti-entropy/exchange-run.ts',
         was: 'const ended = await this.#peer.end(replication);',
         // Beside the last question, so that comparisons take no longer than they would.
         becomes:

@@ -5,7 +5,7 @@
 
 import type { Env, Random, Timer, Timers } from '../../../src/env/env.ts';
 import type { RarePath } from '../../../src/env/rare-path.ts';
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { eventKind, type World } from '../world/world.ts';
 import type { EventOwner, SimulatedEvent } from './scheduler.ts';
 import type { SimulatedClock } from './simulated-clock.ts';

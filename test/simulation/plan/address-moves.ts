@@ -1,6 +1,6 @@
 /** Adds address changes to the faults of another profile. */
 
-import { SeededRandom } from '../../support/seeded-random.ts';
+import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { FaultPlan, OperatorPlan, SeedPlan } from './seed-plan.ts';
 
 /** A random stream of its own keeps the rest of each plan as it was. */

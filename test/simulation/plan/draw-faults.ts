@@ -1,6 +1,6 @@
 /** Draws the faults of a plan: which, of whom, when, for how long. */
 
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { FaultKind, FaultPlan } from './seed-plan.ts';
 
 /** Where the faults happen. */

@@ -1,6 +1,6 @@
 /** What a seed is about, and how long and busy it is then. */
 
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { isReconfiguration, reconfigurationProfiles } from './draw-reconfiguration.ts';
 import { withForgetfulNode } from './forgetful-node.ts';
 import type { DetectionTrial, PlanProfile, RepairPlan, SeedPlan } from './seed-plan.ts';

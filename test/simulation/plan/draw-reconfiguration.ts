@@ -1,6 +1,6 @@
 /** Draws how the members change in a seed that is about this, and what fails meanwhile. */
 
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { type CommonFault, drawTimed, numbered, type Timed } from './draw-faults.ts';
 import type { FaultPlan, OperatorAct, PlanProfile, ReconfigurationPlan } from './seed-plan.ts';
 

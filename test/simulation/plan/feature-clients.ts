@@ -1,6 +1,6 @@
 /** Adds to the weather of another profile clients of linearizable keys, of values that merge by themselves, or of all features at once. */
 
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { linearizableBucket } from '../../workload/workload-buckets.ts';
 import type { ClientPlan, FaultPlan, SeedPlan } from './seed-plan.ts';
 import { withScanners, withWatchers } from './whole-bucket-clients.ts';

@@ -3,7 +3,7 @@
  * and goes on with the same keys in new epochs: the only way in which an epoch of a living store has writes that the store does not know.
  */
 
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { FaultPlan, SeedPlan } from './seed-plan.ts';
 
 /** In percent: with fewer, somebody waits for the disk all the time, and nothing is forgotten. */

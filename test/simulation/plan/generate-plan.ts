@@ -4,7 +4,7 @@
  */
 
 import type { RarePath } from '../../../src/env/rare-path.ts';
-import { SeededRandom } from '../../support/seeded-random.ts';
+import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { withMoves } from './address-moves.ts';
 import { drawFaults, type FaultField } from './draw-faults.ts';
 import { drawProfile, drawRepair, drawTrial, isLong, withClosedEpochs } from './draw-profile.ts';

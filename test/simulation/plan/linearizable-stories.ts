@@ -3,7 +3,7 @@
  * seeds. Few nodes take part, so that most of them own each key.
  */
 
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { plainKey } from '../../workload/profiles/counter-profile.ts';
 import { linearizableBucket } from '../../workload/workload-buckets.ts';
 import { numbered, type Timed } from './draw-faults.ts';

@@ -3,7 +3,7 @@
  * little of others around it. What a mixture of everything brings about once in thousands of seeds comes here in most.
  */
 
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { type CommonFault, drawTimed, numbered, type Timed } from './draw-faults.ts';
 import type { ReconfigurationProfile } from './draw-reconfiguration.ts';
 import type { FaultPlan, PlanProfile } from './seed-plan.ts';

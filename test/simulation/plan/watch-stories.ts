@@ -3,7 +3,7 @@
  * hundreds of seeds.
  */
 
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { numbered, type Timed } from './draw-faults.ts';
 import type { ClientPlan, SeedPlan } from './seed-plan.ts';
 

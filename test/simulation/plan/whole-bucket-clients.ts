@@ -1,6 +1,6 @@
 /** Adds to the weather of another profile clients that work on whole buckets: watchers, scanners, and those that delete ranges. */
 
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { ClientPlan, SeedPlan } from './seed-plan.ts';
 
 const quietMs = 2_000;

@@ -19,7 +19,7 @@
 
 import { crc32 } from 'node:zlib';
 import type { VersionedRecord } from '../../../src/core/causality/record.ts';
-import { decodeHint } from '../../../src/storage/hint-format.ts';
+import { decodeHint } from '../../../src/storage/stores/hint-format.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import { attemptText } from '../../checkers/attempt-text.ts';
 import { answersOf, copiesLeft, copiesOf, lossesOfHomes } from '../../checkers/copies-left.ts';

@@ -4,7 +4,7 @@
  */
 
 import type { StatusObject } from '@grpc/grpc-js';
-import { detailsTrailer, errorDetailOf } from '../../../src/client-port/status.ts';
+import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
 import {
   AbortChangeRequest,
   AbortChangeResponse,
@@ -58,7 +58,7 @@ import {
   StartDeleteResponse,
 } from '../../../src/gen/kindred/v1/operation.ts';
 import { WatchRequest, WatchResponse } from '../../../src/gen/kindred/v1/watch.ts';
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { CallOptions, CallResult, ClientTransport } from '../../workload/client-transport.ts';
 import type { Sleep } from '../../workload/watcher.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';

@@ -12,8 +12,8 @@ import {
   Metadata,
   type StatusObject,
 } from '@grpc/grpc-js';
-import { handlerParts } from '../../../src/client-port/handler-parts.ts';
-import { type Route, routesOf } from '../../../src/client-port/routes.ts';
+import { handlerParts } from '../../../src/grpc-server/handlers/handler-parts.ts';
+import { type Route, routesOf } from '../../../src/grpc-server/routes.ts';
 import type { OpenClientPort } from '../../../src/node/node-overrides.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
 import type { SimulatedClock } from '../kernel/simulated-clock.ts';

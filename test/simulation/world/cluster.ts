@@ -1,6 +1,6 @@
 /** All machines of one simulated cluster, the network between them, and the observer over their disks. */
 
-import type { NodeSnapshot } from '../../../src/api/diagnostic-service.ts';
+import type { NodeSnapshot } from '../../../src/api/admin/diagnostic-service.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
@@ -19,7 +19,7 @@ import {
 } from './acknowledgement-observer.ts';
 import { ClientConnection } from './client-connection.ts';
 import { CollectionObserver, heldLongEnoughMs, hybridAheadMs } from './collection-observer.ts';
-import { DamageObserver } from './damage-observer.ts';
+import { DamageObserver } from './corruption-observer.ts';
 import { allOf, DiskObserver, deadSinceMicros, replicaState } from './disk-observer.ts';
 import { FaultInjector } from './fault-injector.ts';
 import { HintObserver } from './hint-observer.ts';

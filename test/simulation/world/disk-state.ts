@@ -28,7 +28,7 @@ interface UnsyncedBatch {
 const writebackMicros = 30_000_000;
 
 export class DiskState {
-  /** Marks of the directory (src/storage/directory-mark.ts). Their making and removal is synced. */
+  /** Marks of the directory (src/storage/data-directory/directory-marker.ts). Their making and removal is synced. */
   marks: string[] = [];
   #entries = new Map<string, DiskEntry>();
   #unsynced: UnsyncedBatch[] = [];

@@ -1,6 +1,6 @@
 /** Says in a line what is in a frame, for the trace. Nothing here is used by a run that nobody reads. */
 
-import { decodeMap } from '../../../src/core/layout/cluster-map.ts';
+import { decodeMap } from '../../../src/core/cluster-map/cluster-map.ts';
 import { readRecordKey } from '../../../src/core/layout/record-key.ts';
 import type { PeerChannel } from '../../../src/env/network.ts';
 import {

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { nodeId, replicaId } from '../../../src/core/identity.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
-import { encodeHint, hintKeyOf } from '../../../src/storage/hint-format.ts';
+import { encodeHint, hintKeyOf } from '../../../src/storage/stores/hint-format.ts';
 import { sealValue } from '../../../src/storage/value-envelope.ts';
 import type { MemoryLoss } from '../../checkers/history.ts';
 import { HintObserver } from './hint-observer.ts';

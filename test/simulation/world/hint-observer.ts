@@ -9,7 +9,7 @@
 import { crc32 } from 'node:zlib';
 import type { VersionedRecord } from '../../../src/core/causality/record.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
-import { decodeHint } from '../../../src/storage/hint-format.ts';
+import { decodeHint } from '../../../src/storage/stores/hint-format.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import type { MemoryLoss, Violation } from '../../checkers/history.ts';
 import { allWrites } from '../../checkers/history.ts';

@@ -15,12 +15,12 @@ import {
   encodeMap,
   type MapMember,
   membersOf,
-} from '../../../src/core/layout/cluster-map.ts';
+} from '../../../src/core/cluster-map/cluster-map.ts';
 import { Placement } from '../../../src/core/layout/placement.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
-import { put } from '../../../src/storage/identity-format.ts';
+import { put } from '../../../src/storage/stores/identity-format.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import type { Violation } from '../../checkers/history.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';

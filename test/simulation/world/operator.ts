@@ -10,7 +10,7 @@ import {
   MemberState,
   type PlanChangeRequest,
 } from '../../../src/gen/kindred/v1/cluster.ts';
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { CallResult } from '../../workload/client-transport.ts';
 import type { OperatorAct, OperatorPlan } from '../plan/seed-plan.ts';
 import type { ClientConnection } from './client-connection.ts';

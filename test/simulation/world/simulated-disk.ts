@@ -16,9 +16,9 @@ import {
   type OpenEngine,
   type StorageEngine,
 } from '../../../src/storage/engine.ts';
-import { engineError } from '../../../src/storage/engine-failure.ts';
+import { engineError } from '../../../src/storage/engines/engine-failure.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { textOfKey } from '../../workload/key-text.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
 import { concerning } from '../kernel/trace.ts';

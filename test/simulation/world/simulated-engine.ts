@@ -11,7 +11,7 @@ import {
   type KeyRange,
   type StorageEngine,
 } from '../../../src/storage/engine.ts';
-import { engineError, FailStop } from '../../../src/storage/engine-failure.ts';
+import { engineError, FailStop } from '../../../src/storage/engines/engine-failure.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
 
 /** What an engine waits for the disk to do. */

@@ -1,6 +1,6 @@
 /** The way from one host to another: how long what is sent takes, and whether anything gets through at all. */
 
-import type { SeededRandom } from '../../support/seeded-random.ts';
+import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { NetworkWeather } from '../plan/seed-plan.ts';
 
 /** 1 Gbit/s. */

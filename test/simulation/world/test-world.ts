@@ -1,6 +1,6 @@
 /** A world for tests of its parts: virtual time, chance from one seed, and a trace that can be looked at. */
 
-import { SeededRandom } from '../../support/seeded-random.ts';
+import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { EventOwner, Scheduler } from '../kernel/scheduler.ts';
 import type { TraceEntry } from '../kernel/trace.ts';
 import type { DiskWeather, NetworkWeather } from '../plan/seed-plan.ts';

@@ -1,0 +1,85 @@
+/**
+ * `bench peers`: Kindred's Pipeline beside the best that etcd and Redis do with as many operations in flight, and beside a
+ * bare quorum store. etcd: unary
+ * calls, and Txn of 64 keys, counted per key, which is one entry of its log. Redis: one node without copies, pipelined.
+ * `bench cassandra`: Kindred and etcd beside Cassandra, apart, since its JVMs need some seconds to be as fast as they get.
+ */
+
+import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
+import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
+import { type LoadSpec, plainLoad } from './load.ts';
+import type { ResultKind, Session, SystemName } from '../session.ts';
+
+/** Enough for etcd's best: more in flight only waits. Kindred takes 1,024 on a stream. */
+const pipelineInFlight = 512;
+const unaryInFlight = 64;
+const txnInFlight = 4;
+
+const put: Pick<LoadSpec, 'mix'> = { mix: { shares: { update: 1 }, distribution: 'uniform' } };
+const one = ConsistencyLevel.CONSISTENCY_LEVEL_ONE;
+
+function allRows(valueBytes: number): LoadRow[] {
+  const row = (
+    system: LoadRow['system'],
+    name: string,
+    target: LoadSpec['target'],
+    connections: number,
+    inFlight: number,
+    spec: Partial<LoadSpec>,
+  ): LoadRow => ({
+    system,
+    name,
+    spec: { ...plainLoad, valueBytes, target, connections, arrivals: { kind: 'closed', inFlight }, ...spec },
+  });
+  return [
+    row('kindred', 'pipelined put QUORUM', 'kindred-pipeline', 3, pipelineInFlight, put),
+    row('kindred', 'pipelined get QUORUM', 'kindred-pipeline', 3, pipelineInFlight, {}),
+    row('kindred', 'pipelined get ONE', 'kindred-pipeline', 3, pipelineInFlight, { readLevel: one }),
+    row('kindred', 'unary put QUORUM', 'kindred', 12, unaryInFlight, put),
+    row('kindred', 'unary get QUORUM', 'kindred', 12, unaryInFlight, {}),
+    row('kindred', 'unary get ONE', 'kindred', 12, unaryInFlight, { readLevel: one }),
+    row('bare-store', 'pipelined put QUORUM', 'kindred-pipeline', 3, pipelineInFlight, put),
+    row('bare-store', 'pipelined get QUORUM', 'kindred-pipeline', 3, pipelineInFlight, {}),
+    row('bare-store', 'unary put QUORUM', 'kindred', 12, unaryInFlight, put),
+    row('bare-store', 'unary get QUORUM', 'kindred', 12, unaryInFlight, {}),
+    row('etcd', 'put, unary', 'etcd', 12, unaryInFlight, put),
+    row('etcd', 'put, Txn of 64, per key', 'etcd-txn', 12, txnInFlight, put),
+    row('etcd', 'linearizable get, unary', 'etcd', 12, unaryInFlight, {}),
+    row('etcd', 'linearizable get, Txn of 64, per key', 'etcd-txn', 12, txnInFlight, {}),
+    row('etcd', 'serializable get, unary', 'etcd', 12, unaryInFlight, { readLevel: one }),
+    row('etcd', 'serializable get, Txn of 64, per key', 'etcd-txn', 12, txnInFlight, { readLevel: one }),
+    row('redis', 'SET, one node, appendfsync always', 'redis', 3, pipelineInFlight, put),
+    row('redis', 'GET, one node', 'redis', 3, pipelineInFlight, {}),
+    row('cassandra', 'put QUORUM, as Pipeline', 'cassandra', 3, pipelineInFlight, put),
+    row('cassandra', 'get QUORUM, as Pipeline', 'cassandra', 3, pipelineInFlight, {}),
+    row('cassandra', 'get ONE, as Pipeline', 'cassandra', 3, pipelineInFlight, { readLevel: one }),
+    row('cassandra', 'put QUORUM, as unary', 'cassandra', 12, unaryInFlight, put),
+    row('cassandra', 'get QUORUM, as unary', 'cassandra', 12, unaryInFlight, {}),
+    row('cassandra', 'get ONE, as unary', 'cassandra', 12, unaryInFlight, { readLevel: one }),
+  ];
+}
+
+export interface PeersOptions extends InterleavedOptions {
+  readonly valueBytes: number;
+}
+
+/** The exit code: 1 when an operation failed. */
+export function runPeers(session: Session, options: PeersOptions): Promise<number> {
+  return run(session, { kind: 'peers', systems: ['kindred', 'bare-store', 'etcd', 'redis'] }, options);
+}
+
+/** The same with Cassandra, which must be prepared. */
+export function runCassandra(session: Session, options: PeersOptions): Promise<number> {
+  return run(session, { kind: 'cassandra', systems: ['kindred', 'etcd', 'cassandra'] }, options);
+}
+
+async function run(
+  session: Session,
+  { kind, systems }: { readonly kind: ResultKind; readonly systems: readonly SystemName[] },
+  options: PeersOptions,
+): Promise<number> {
+  const { valueBytes } = options;
+  const rows = allRows(valueBytes).filter(({ system }) => systems.includes(system));
+  const results = await interleaved(session, rows, options);
+  return conclude(session, kind, `many in flight, ${valueBytes} bytes`, { options, rows: results });
+}

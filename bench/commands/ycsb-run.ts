@@ -1,0 +1,38 @@
+/** `bench ycsb`: the workloads A, B, C, D and F, unary, on Kindred at QUORUM and on etcd with linearizable reads. */
+
+import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
+import { plainLoad } from './load.ts';
+import type { Session } from '../session.ts';
+import { type YcsbName, ycsb } from './ycsb.ts';
+
+export interface YcsbOptions extends InterleavedOptions {
+  readonly keys: number;
+  readonly valueBytes: number;
+  readonly connections: number;
+  readonly inFlight: number;
+}
+
+/** The exit code: 1 when an operation failed. */
+export async function runYcsb(session: Session, options: YcsbOptions): Promise<number> {
+  const { keys, valueBytes, connections, inFlight } = options;
+  const rows = (Object.keys(ycsb) as YcsbName[]).flatMap((name) =>
+    (['kindred', 'etcd'] as const).map(
+      (system): LoadRow => ({
+        system,
+        name: `${name}, ${ycsb[name].title}`,
+        spec: {
+          ...plainLoad,
+          target: system,
+          mix: ycsb[name],
+          keys,
+          valueBytes,
+          connections,
+          arrivals: { kind: 'closed', inFlight },
+        },
+      }),
+    ),
+  );
+  const results = await interleaved(session, rows, options);
+  const heading = `YCSB, ${keys.toLocaleString('en')} keys of ${valueBytes} bytes; ${connections} connections with ${inFlight} in flight`;
+  return conclude(session, 'ycsb', heading, { options, rows: results });
+}

@@ -1,0 +1,109 @@
+/**
+ * A lane of unary calls that go to the leader, which saves a hop: of Kindred to the node that leads the key, as the client libraries do with
+ * direct routing; of etcd to the member that leads all.
+ */
+
+import { BinaryReader } from '@bufbuild/protobuf/wire';
+import { createChannel, createClient } from 'nice-grpc';
+import { PlacementTable } from '../../clients/typescript/src/routing.ts';
+import { TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
+import { Http2Connection } from './http2-connection.ts';
+import type { Lane } from './worker.ts';
+import type { LoadJob } from './load-job.ts';
+import { keyName } from './request-template.ts';
+import { grpcFrame } from './requests.ts';
+import { openUnaryLane } from './unary-worker.ts';
+
+/** Which of the endpoints leads a key. */
+export type LeaderOf = (key: number) => number;
+
+/** Asks the servers. */
+export async function leaderOf(job: LoadJob): Promise<LeaderOf> {
+  return job.target === 'etcd' ? await leaderOfEtcd(job) : await leaderOfKindred(job);
+}
+
+/** With a connection to each endpoint. */
+export async function openLeaderLane(job: LoadJob, leader: LeaderOf): Promise<Lane> {
+  const lanes = await Promise.all(job.endpoints.map((endpoint) => openUnaryLane(endpoint, job)));
+  return {
+    get free() {
+      return Math.min(...lanes.map(({ free }) => free));
+    },
+    send: (kind, key, done) => lanes[leader(key)]?.send(kind, key, done),
+    stopReading() {
+      for (const lane of lanes) lane.stopReading();
+    },
+    close() {
+      for (const lane of lanes) lane.close();
+    },
+  };
+}
+
+/** The first home of a key leads it, unless it has been away. */
+async function leaderOfKindred({ endpoints, bucket = '', valueBytes, keys }: LoadJob): Promise<LeaderOf> {
+  const channel = createChannel(endpoints[0] as string);
+  const placement = await createClient(TopologyServiceDefinition, channel).getPlacement({ bucket });
+  channel.close();
+  const table = await PlacementTable.of(placement);
+  if (table === undefined) throw new Error('the cluster places keys in an unknown way');
+  const leaders = Array.from({ length: keys }, (_, key) =>
+    endpoints.indexOf(table.addresses(bucket, keyName(valueBytes, key))[0] as string),
+  );
+  if (leaders.includes(-1)) throw new Error('a node has another address than the bench knows');
+  return (key) => leaders[key] as number;
+}
+
+async function leaderOfEtcd({ endpoints }: LoadJob): Promise<LeaderOf> {
+  const members = await Promise.all(endpoints.map(statusOfEtcd));
+  const index = members.findIndex(({ member, leader }) => member === leader);
+  if (index === -1) throw new Error('etcd has no leader');
+  return () => index;
+}
+
+// Fields of etcdserverpb.StatusResponse and ResponseHeader, from etcd's rpc.proto.
+const statusHeader = 1;
+const statusLeader = 4;
+const headerMember = 2;
+
+async function statusOfEtcd(endpoint: string): Promise<{ readonly member: string; readonly leader: string }> {
+  const connection = await Http2Connection.open(endpoint);
+  const answer = await new Promise<Buffer>((resolve, reject) => {
+    const chunks: Buffer[] = [];
+    const fields = [
+      [':method', 'POST'],
+      [':scheme', 'http'],
+      [':path', '/etcdserverpb.Maintenance/Status'],
+      [':authority', endpoint],
+      ['content-type', 'application/grpc'],
+      ['te', 'trailers'],
+    ] as const;
+    connection.start(fields, Buffer.from(grpcFrame(new Uint8Array(0))), true, {
+      data: (chunk) => chunks.push(chunk),
+      end: (failure) =>
+        failure === undefined ? resolve(Buffer.concat(chunks).subarray(5)) : reject(new Error(failure)),
+    });
+  });
+  connection.close();
+  const found = { member: '', leader: '' };
+  readFields(answer, (field, reader) => {
+    if (field === statusLeader) found.leader = String(reader.uint64());
+    else if (field !== statusHeader) return false;
+    else
+      readFields(reader.bytes(), (inner, header) => {
+        if (inner !== headerMember) return false;
+        found.member = String(header.uint64());
+        return true;
+      });
+    return true;
+  });
+  return found;
+}
+
+/** `take` reads the field, or returns false. */
+function readFields(bytes: Uint8Array, take: (field: number, reader: BinaryReader) => boolean): void {
+  const reader = new BinaryReader(bytes);
+  while (reader.pos < reader.len) {
+    const [field, type] = reader.tag();
+    if (!take(field, reader)) reader.skip(type);
+  }
+}

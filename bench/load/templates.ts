@@ -1,0 +1,43 @@
+/** The reads and writes of a load, for the system that they go to. */
+
+import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
+import type { LoadJob } from './load-job.ts';
+import { keyPlaceholder, RequestTemplate, requestIdBytes } from './request-template.ts';
+import {
+  etcdGet,
+  etcdPut,
+  kindredGet,
+  kindredIncrement,
+  kindredPut,
+  randomValue,
+  type UnaryRequest,
+} from './requests.ts';
+
+/** `wrap` may put the requests into others. */
+export function templatesOf(
+  job: LoadJob,
+  wrap: (request: UnaryRequest) => UnaryRequest,
+): { readonly read: RequestTemplate; readonly write: RequestTemplate } {
+  const { target, readLevel, writeLevel, durability, valueBytes, bucket } = job;
+  const value = randomValue(valueBytes);
+  const toEtcd = target === 'etcd' || target === 'etcd-txn';
+  const read = toEtcd
+    ? etcdGet(keyPlaceholder, { serializable: readLevel === ConsistencyLevel.CONSISTENCY_LEVEL_ONE })
+    : kindredGet(keyPlaceholder, readLevel, bucket);
+  const write = toEtcd
+    ? etcdPut(keyPlaceholder, value)
+    : kindredPut(keyPlaceholder, value, writeLevel, durability, bucket);
+  const { writes = 'puts' } = job;
+  if (writes !== 'puts') {
+    const requestId = randomValue(writes === 'increments' ? 0 : requestIdBytes);
+    const increment = kindredIncrement(keyPlaceholder, writeLevel, durability, requestId, bucket);
+    return {
+      read: new RequestTemplate(wrap(read), { valueBytes }),
+      write: new RequestTemplate(wrap(increment), { valueBytes, value: requestId }),
+    };
+  }
+  return {
+    read: new RequestTemplate(wrap(read), { valueBytes }),
+    write: new RequestTemplate(wrap(write), { valueBytes, value }),
+  };
+}

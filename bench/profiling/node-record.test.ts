@@ -1,0 +1,96 @@
+/** What the records of a node are called. */
+
+import { expect, test } from 'vitest';
+import { type CpuProfile, historyOf, type NodeRecord, tableWrites } from './node-record.ts';
+
+const source = new URL('../../src/', import.meta.url).href;
+/** Functions and who calls them: every one is called by the one before it. */
+const functions = [
+  ['(root)', ''],
+  ['onData', `${source}http2/connection.ts`],
+  ['compare', `${source}repair/compare.ts`],
+  ['(idle)', ''],
+] as const;
+const [, onData, compare, idle] = [1, 2, 3, 4];
+
+/** A sample each millisecond, from 0 on. */
+function record(samples: readonly (number | undefined)[], others: Partial<NodeRecord> = {}): NodeRecord {
+  const profile: CpuProfile = {
+    nodes: functions.map(([functionName, url], index) => ({
+      id: index + 1,
+      callFrame: { functionName, url, lineNumber: 9 },
+      children: index === 0 ? [2, 4] : index === 1 ? [3] : [],
+    })),
+    startTime: 0,
+    endTime: samples.length * 1000,
+    samples: samples as number[],
+    timeDeltas: samples.map((_, index) => (index === 0 ? 0 : 1000)),
+  };
+  const turn = { fromMs: 0, untilMs: samples.length, idleMs: 0, noCoreMs: 0, cpuMs: samples.length };
+  return {
+    turns: [turn],
+    collections: [],
+    commits: [],
+    calls: [],
+    failures: {},
+    profile,
+    profileEpochMs: 0,
+    ...others,
+  };
+}
+
+const names = (from: NodeRecord): readonly string[] =>
+  historyOf('n1', from, []).stalls.map(({ name }) => name);
+
+test('a function that was at work for most of a turn has blocked the event loop', () => {
+  expect(names(record([onData, compare, compare, compare]))).toEqual([
+    'event loop blocked by compare src/repair/compare.ts:10',
+  ]);
+});
+
+test('many callees of what hands frames on are many frames', () => {
+  expect(names(record([onData, onData, onData, compare]))).toEqual(['other frames before it, in one turn']);
+});
+
+test('a collection of garbage is one, whatever it interrupted', () => {
+  expect(
+    names(record([compare, compare, compare, compare], { collections: [{ fromMs: 1, untilMs: 4 }] })),
+  ).toEqual(['garbage collection']);
+});
+
+test('a turn that waited in the middle is two stalls, and each computed its part', () => {
+  const turn = { fromMs: 0, untilMs: 10, idleMs: 4, noCoreMs: 0, cpuMs: 3 };
+  const samples = [compare, compare, compare, idle, idle, idle, idle, onData, onData, onData];
+  const { stalls } = historyOf('n1', record(samples, { turns: [turn] }), []);
+  expect(stalls.map(({ fromMs, untilMs, cpuMs }) => [fromMs, untilMs, cpuMs])).toEqual([
+    [0, 3, 1.5],
+    [6, 10, 2],
+  ]);
+});
+
+test('a write is told apart by whether LevelDB wrote tables meanwhile', () => {
+  const commits = [
+    { fromMs: 0, untilMs: 10 },
+    { fromMs: 20, untilMs: 30 },
+  ];
+  const history = historyOf('n1', record([], { commits }), [{ fromMs: 4, untilMs: 21 }]);
+  expect(history.commits.map(({ name }) => name)).toEqual([
+    'a write, while LevelDB wrote tables',
+    'a write and its fsync',
+  ]);
+});
+
+test("LevelDB's log tells when tables were written", () => {
+  const log = [
+    '2026/01/02-03:04:05.000006 7f01 Recovering log #3',
+    '2026/01/02-03:04:05.100000 7f01 Level-0 table #5: started',
+    '2026/01/02-03:04:05.250000 7f01 Level-0 table #5: 100 bytes OK',
+    '2026/01/02-03:04:06.000000 7f01 Compacting 4@0 + 1@1 files',
+    '2026/01/02-03:04:06.500000 7f01 Compacted 4@0 + 1@1 files => 100 bytes',
+  ].join('\n');
+  const baseMs = new Date(2026, 0, 2, 3, 4, 5).getTime();
+  expect(tableWrites(log)).toEqual([
+    { fromMs: baseMs + 100, untilMs: baseMs + 250 },
+    { fromMs: baseMs + 1000, untilMs: baseMs + 1500 },
+  ]);
+});

@@ -1,0 +1,223 @@
+/** What `node-probe.ts` writes down in a node, and how it becomes a history that has names for what took long. */
+
+import { relative } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import type { NamedSpan, NodeHistory, Span, Stall } from './slow-causes.ts';
+
+/** A turn of the event loop. */
+export interface LoopTurn extends Span {
+  /** Of that, the loop waited for something to do. */
+  readonly idleMs: number;
+  /** Of that, the thread could run, and no core was free. */
+  readonly noCoreMs: number;
+  /** What the thread computed. The rest it stood still: for a lock, or because the host of a virtual machine had no core for it. */
+  readonly cpuMs: number;
+}
+
+/** As V8 writes it (`.cpuprofile`). Times are microseconds. */
+export interface CpuProfile {
+  readonly nodes: readonly {
+    readonly id: number;
+    readonly callFrame: { readonly functionName: string; readonly url: string; readonly lineNumber: number };
+    readonly children?: readonly number[];
+  }[];
+  readonly startTime: number;
+  readonly endTime: number;
+  readonly samples: readonly number[];
+  readonly timeDeltas: readonly number[];
+}
+
+/** All that one node has recorded of itself. Times are milliseconds since 1970, but for the profile. */
+export interface NodeRecord {
+  readonly turns: readonly LoopTurn[];
+  readonly collections: readonly Span[];
+  readonly commits: readonly Span[];
+  readonly calls: readonly NamedSpan[];
+  /** How many requests failed, by method, code and reason. */
+  readonly failures: Readonly<Record<string, number>>;
+  readonly profile: CpuProfile;
+  /** Add it to a time of the profile, in milliseconds. */
+  readonly profileEpochMs: number;
+}
+
+/** Shorter ones are no stall. */
+const stallMsMin = 2;
+/** What takes this share of a stall is its cause. */
+const mostOfIt = 0.5;
+/** Fewer tell by chance who was at work. */
+const samplesMin = 3;
+/** They hand frames on: when none of their callees took most of a stall, there were many frames. */
+const plumbing = /^(src\/(http2|peer-link|grpc-server|env|main)\b|bench\/)/;
+const root = new URL('../..', import.meta.url);
+
+/** `tables`: when the storage engine of the node wrote tables (`tableWrites`). */
+export function historyOf(name: string, record: NodeRecord, tables: readonly Span[]): NodeHistory {
+  const stacks = new Stacks(record);
+  const stalls = record.turns
+    .flatMap((turn) => stallsOf(turn, stacks))
+    .map((stall) => ({ ...stall, name: stallName(stall, record.collections, stacks) }));
+  const commits = record.commits.map((commit) => ({
+    ...commit,
+    name:
+      sharedMs(commit, tables) > (commit.untilMs - commit.fromMs) * mostOfIt
+        ? 'a write, while LevelDB wrote tables'
+        : 'a write and its fsync',
+  }));
+  return { name, stalls, commits, calls: record.calls };
+}
+
+/** The parts of a turn in which the loop did not wait. */
+function stallsOf(turn: LoopTurn, stacks: Stacks): readonly Omit<Stall, 'name'>[] {
+  const busyMs = turn.untilMs - turn.fromMs - turn.idleMs;
+  if (busyMs < stallMsMin) return [];
+  const ownShare = Math.max(0, 1 - turn.noCoreMs / busyMs);
+  const part = (fromMs: number, untilMs: number): Omit<Stall, 'name'> => ({
+    fromMs,
+    untilMs,
+    ownMs: (untilMs - fromMs) * ownShare,
+    cpuMs: ((untilMs - fromMs) * turn.cpuMs) / busyMs,
+  });
+  if (turn.idleMs < 1) return [part(turn.fromMs, turn.untilMs)];
+  // It waited in the middle: after timers, before what arrived.
+  const idle = stacks.idleIn(turn);
+  return [
+    part(turn.fromMs, idle[0] ?? turn.fromMs),
+    part(idle.at(-1) ?? turn.fromMs + turn.idleMs, turn.untilMs),
+  ].filter(({ fromMs, untilMs }) => untilMs - fromMs >= stallMsMin);
+}
+
+function stallName(stall: Span, collections: readonly Span[], stacks: Stacks): string {
+  if (sharedMs(stall, collections) >= (stall.untilMs - stall.fromMs) * mostOfIt) return 'garbage collection';
+  const blocker = stacks.blockerIn(stall);
+  return blocker === undefined ? 'other frames before it, in one turn' : `event loop blocked by ${blocker}`;
+}
+
+/** How long the spans cover a time, if they do not overlap each other. */
+function sharedMs({ fromMs, untilMs }: Span, spans: readonly Span[]): number {
+  let ms = 0;
+  for (const span of spans) {
+    ms += Math.max(0, Math.min(untilMs, span.untilMs) - Math.max(fromMs, span.fromMs));
+  }
+  return ms;
+}
+
+/** The samples of a profile by time. */
+class Stacks {
+  /** Milliseconds since 1970, ascending. */
+  readonly #atMs: readonly number[];
+  readonly #samples: readonly number[];
+  readonly #names = new Map<number, string>();
+  /** Of the project's own functions. */
+  readonly #own = new Set<string>();
+  readonly #parents = new Map<number, number>();
+
+  constructor({ profile, profileEpochMs }: NodeRecord) {
+    let micros = profile.startTime;
+    this.#atMs = profile.timeDeltas.map((delta) => {
+      micros += delta;
+      return profileEpochMs + micros / 1000;
+    });
+    this.#samples = profile.samples;
+    for (const { id, callFrame, children = [] } of profile.nodes) {
+      const name = nameOf(callFrame);
+      this.#names.set(id, name);
+      if (name !== callFrame.functionName) this.#own.add(name);
+      for (const child of children) this.#parents.set(child, id);
+    }
+  }
+
+  /** When the loop was seen to wait. */
+  idleIn(span: Span): readonly number[] {
+    return this.#indexesIn(span)
+      .filter((index) => this.#names.get(this.#samples[index] as number) === '(idle)')
+      .map((index) => this.#atMs[index] as number);
+  }
+
+  /** The innermost function of the project that was at work most of the time. `undefined`: many did a little each. */
+  blockerIn(span: Span): string | undefined {
+    const indexes = this.#indexesIn(span);
+    if (indexes.length < samplesMin) return undefined;
+    const seen = new Map<string, { times: number; depth: number }>();
+    for (const index of indexes) {
+      for (const [name, depth] of this.#stackOf(this.#samples[index] as number)) {
+        const known = seen.get(name);
+        if (known === undefined) seen.set(name, { times: 1, depth });
+        else {
+          known.times++;
+          known.depth = Math.max(known.depth, depth);
+        }
+      }
+    }
+    const [innermost] = [...seen]
+      .filter(([, { times }]) => times >= indexes.length * mostOfIt)
+      .sort((a, b) => b[1].depth - a[1].depth);
+    const name = innermost?.[0];
+    return name === undefined || plumbing.test(name.slice(name.indexOf(' ') + 1)) ? undefined : name;
+  }
+
+  /** Functions of the project that were at work, each once, with their distance from the root. */
+  #stackOf(sample: number): ReadonlyMap<string, number> {
+    const names: string[] = [];
+    for (let id: number | undefined = sample; id !== undefined; id = this.#parents.get(id)) {
+      names.push(this.#names.get(id) as string);
+    }
+    return new Map(
+      names
+        .reverse()
+        .map((name, depth) => [name, depth] as const)
+        .filter(([name]) => this.#own.has(name)),
+    );
+  }
+
+  #indexesIn({ fromMs, untilMs }: Span): readonly number[] {
+    const indexes: number[] = [];
+    for (let index = this.#first(fromMs); index < this.#atMs.length; index++) {
+      if ((this.#atMs[index] as number) >= untilMs) break;
+      indexes.push(index);
+    }
+    return indexes;
+  }
+
+  /** The first sample that is not earlier. */
+  #first(fromMs: number): number {
+    let [low, high] = [0, this.#atMs.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if ((this.#atMs[middle] as number) < fromMs) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+}
+
+/** `function file:line` of the project's own; others have no file. */
+function nameOf({ functionName, url, lineNumber }: CpuProfile['nodes'][number]['callFrame']): string {
+  if (!url.startsWith(root.href) || url.includes('/node_modules/')) return functionName;
+  const path = relative(fileURLToPath(root), fileURLToPath(url.split('?')[0] as string));
+  return `${functionName || '(anonymous)'} ${path}:${lineNumber + 1}`;
+}
+
+/** When LevelDB wrote tables, by its own log: new ones, and those of compactions. */
+export function tableWrites(log: string): readonly Span[] {
+  const spans: Span[] = [];
+  const begun = new Map<string, number>();
+  for (const line of log.split('\n')) {
+    const found =
+      /^(\d+)\/(\d+)\/(\d+)-(\d+):(\d+):(\d+)\.(\d+) \S+ (Level-0 table #\d+|Compacting|Compacted)(.*)/.exec(
+        line,
+      );
+    if (found === null) continue;
+    const [year = 0, month = 0, day = 0, hour = 0, minute = 0, second = 0, micros = 0] = found
+      .slice(1, 8)
+      .map(Number);
+    const atMs = new Date(year, month - 1, day, hour, minute, second).getTime() + micros / 1000;
+    const what = (found[8] as string).replace(/^Compact(ing|ed)$/, 'compaction');
+    const fromMs = begun.get(what);
+    if (found[8] === 'Compacting' || found[9]?.endsWith(': started')) begun.set(what, atMs);
+    else if (fromMs !== undefined) {
+      spans.push({ fromMs, untilMs: atMs });
+      begun.delete(what);
+    }
+  }
+  return spans;
+}

@@ -1,0 +1,261 @@
+/**
+ * A node of a quorum store with nothing in it: Get, Put and Pipeline with Kindred's own messages, on grpc-js and LevelDB. Writes that arrive
+ * while others are synced share the next fsync, and two of three nodes must have synced one before it is answered. There are no checks, no
+ * clocks, no merges and no repair, and a node that fails is not noticed.
+ *
+ *   node bench/targets/bare-store-node.ts CLIENT_PORT PEER_PORT OTHER_PEER_PORT,OTHER_PEER_PORT DIRECTORY
+ */
+
+import { Client, credentials, Server, ServerCredentials, type ServiceDefinition } from '@grpc/grpc-js';
+import { ClassicLevel } from 'classic-level';
+import {
+  GetRequest,
+  GetResponse,
+  GetResponse_State,
+  type Operation,
+  type OperationResult,
+  PipelineRequest,
+  PipelineResponse,
+  PutRequest,
+  PutResponse,
+} from '../../src/gen/kindred/v1/kv.ts';
+import { ConsistencyLevel, Value, Version } from '../../src/gen/kindred/v1/types.ts';
+
+const host = '127.0.0.1';
+const options = { 'grpc.enable_channelz': 0 };
+const copies = 3;
+const majority = 2;
+const startMsMax = 60_000;
+/** As many bytes as Kindred's has for a key that one node has written. */
+const context = Buffer.alloc(24, 1);
+const nothing = Buffer.alloc(0);
+const writeBufferSize = 32 * 2 ** 20;
+const cacheSize = 64 * 2 ** 20;
+
+/** One LevelDB, of which the writes that wait together are one synced batch. */
+class Store {
+  readonly #level: ClassicLevel<Uint8Array, Uint8Array>;
+  #queued: { type: 'put'; key: Uint8Array; value: Uint8Array }[] = [];
+  #waiting: (() => void)[] = [];
+  #busy = false;
+
+  constructor(directory: string) {
+    const views = { keyEncoding: 'view', valueEncoding: 'view' } as const;
+    this.#level = new ClassicLevel(directory, { ...views, writeBufferSize, cacheSize });
+  }
+
+  open(): Promise<void> {
+    return this.#level.open();
+  }
+
+  read(key: Uint8Array): Uint8Array {
+    return this.#level.getSync(key) ?? nothing;
+  }
+
+  write(key: Uint8Array, value: Uint8Array, stored: () => void): void {
+    // A real store looks at what is there.
+    this.read(key);
+    this.#queued.push({ type: 'put', key, value });
+    this.#waiting.push(stored);
+    if (this.#busy) return;
+    this.#busy = true;
+    setImmediate(() => void this.#writeAll());
+  }
+
+  async #writeAll(): Promise<void> {
+    while (this.#queued.length > 0) {
+      const [batch, told] = [this.#queued, this.#waiting];
+      this.#queued = [];
+      this.#waiting = [];
+      await this.#level.batch(batch, { sync: true });
+      for (const tell of told) tell();
+    }
+    this.#busy = false;
+  }
+}
+
+/** Collects what is sent in one turn of the event loop into one message. */
+function inTurns<Item>(send: (items: Item[]) => void): (item: Item) => void {
+  let items: Item[] = [];
+  return (item) => {
+    if (items.length === 0) {
+      setImmediate(() => {
+        const all = items;
+        items = [];
+        send(all);
+      });
+    }
+    items.push(item);
+  };
+}
+
+/** The two streaming methods, which clients and peers call alike: what they do with an operation differs. */
+const streaming = {
+  requestStream: true,
+  responseStream: true,
+  requestSerialize: (request: PipelineRequest) => Buffer.from(PipelineRequest.encode(request).finish()),
+  requestDeserialize: (bytes: Buffer) => PipelineRequest.decode(bytes),
+  responseSerialize: (response: PipelineResponse) => Buffer.from(PipelineResponse.encode(response).finish()),
+  responseDeserialize: (bytes: Buffer) => PipelineResponse.decode(bytes),
+} as const;
+const replicaPath = '/bench.BareStore/Store';
+
+type CarryOut = (operation: Operation, answer: (result: OperationResult) => void) => void;
+
+/** What a grpc-js stream is to its server. */
+interface ServedStream {
+  on(event: 'data', listener: (request: PipelineRequest) => void): void;
+  on(event: 'end', listener: () => void): void;
+  write(response: PipelineResponse): void;
+  end(): void;
+}
+
+function served(carryOut: CarryOut): (stream: ServedStream) => void {
+  return (stream) => {
+    const answer = inTurns<OperationResult>((results) => stream.write({ results }));
+    stream.on('data', ({ operations }) => {
+      for (const operation of operations) carryOut(operation, answer);
+    });
+    stream.on('end', () => stream.end());
+  };
+}
+
+/** Another node. */
+class Peer {
+  readonly #waiting = new Map<number, (result: OperationResult) => void>();
+  readonly #send: (operation: Operation) => void;
+  #count = 0;
+
+  /** Waits until it listens. */
+  static async connect(port: number): Promise<Peer> {
+    const client = new Client(`${host}:${port}`, credentials.createInsecure(), options);
+    await new Promise<void>((resolve, reject) =>
+      client.waitForReady(Date.now() + startMsMax, (error) => (error == null ? resolve() : reject(error))),
+    );
+    return new Peer(client);
+  }
+
+  private constructor(client: Client) {
+    const { requestSerialize, responseDeserialize } = streaming;
+    const stream = client.makeBidiStreamRequest(replicaPath, requestSerialize, responseDeserialize);
+    stream.on('data', ({ results }: PipelineResponse) => {
+      for (const result of results) {
+        this.#waiting.get(result.id)?.(result);
+        this.#waiting.delete(result.id);
+      }
+    });
+    stream.on('error', (error) => process.stderr.write(`${error.message}\n`));
+    this.#send = inTurns((operations) => stream.write({ operations }));
+  }
+
+  ask(op: Operation['op'], answered: (result: OperationResult) => void): void {
+    const id = ++this.#count;
+    this.#waiting.set(id, answered);
+    this.#send({ id, op, timeout: undefined });
+  }
+}
+
+function found(id: number, data: Uint8Array): OperationResult {
+  const version = Version.create({ body: { $case: 'value', value: Value.create({ data }) } });
+  const value = { state: GetResponse_State.STATE_FOUND, versions: [version], context, report: undefined };
+  return { id, status: undefined, result: { $case: 'get', value } };
+}
+
+function written(id: number): OperationResult {
+  const value = { context, dot: undefined, report: undefined, versionsHeld: 1 };
+  return { id, status: undefined, result: { $case: 'put', value } };
+}
+
+function keyOf(request: { readonly key: { readonly key: Uint8Array } | undefined }): Uint8Array {
+  return request.key?.key ?? nothing;
+}
+
+async function serve([clientPort, peerPort, others, directory]: readonly string[]): Promise<void> {
+  const store = new Store(directory ?? '');
+  await store.open();
+
+  const asReplica: CarryOut = ({ id, op }, answer) => {
+    if (op?.$case === 'get') answer(found(id, store.read(keyOf(op.value))));
+    else if (op?.$case === 'put') {
+      store.write(keyOf(op.value), op.value.value?.data ?? nothing, () => answer(written(id)));
+    }
+  };
+  await listen(
+    Number(peerPort),
+    { store: { ...streaming, path: replicaPath } },
+    { store: served(asReplica) },
+  );
+
+  const peers = await Promise.all((others ?? '').split(',').map((port) => Peer.connect(Number(port))));
+  let turn = 0;
+  const asCoordinator: CarryOut = (operation, answer) => {
+    const { id, op } = operation;
+    if (op?.$case === 'get') {
+      const data = store.read(keyOf(op.value));
+      peers[turn++ % peers.length]?.ask(op, () => answer(found(id, data)));
+    } else if (op?.$case === 'put') {
+      const strength = op.value.options?.strength;
+      const isForAll =
+        strength?.$case === 'consistency' && strength.value === ConsistencyLevel.CONSISTENCY_LEVEL_ALL;
+      let left = isForAll ? copies : majority;
+      const stored = (): void => {
+        if (--left === 0) answer(written(id));
+      };
+      for (const peer of peers) peer.ask(op, stored);
+      store.write(keyOf(op.value), op.value.value?.data ?? nothing, stored);
+    }
+  };
+  type Callback<Response> = (error: null, response: Response) => void;
+  const unary = { requestStream: false, responseStream: false } as const;
+  const service = '/kindred.v1.KeyValueService';
+  await listen(
+    Number(clientPort),
+    {
+      pipeline: { ...streaming, path: `${service}/Pipeline` },
+      get: {
+        ...unary,
+        path: `${service}/Get`,
+        requestSerialize: (request: GetRequest) => Buffer.from(GetRequest.encode(request).finish()),
+        requestDeserialize: (bytes: Buffer) => GetRequest.decode(bytes),
+        responseSerialize: (response: GetResponse) => Buffer.from(GetResponse.encode(response).finish()),
+        responseDeserialize: (bytes: Buffer) => GetResponse.decode(bytes),
+      },
+      put: {
+        ...unary,
+        path: `${service}/Put`,
+        requestSerialize: (request: PutRequest) => Buffer.from(PutRequest.encode(request).finish()),
+        requestDeserialize: (bytes: Buffer) => PutRequest.decode(bytes),
+        responseSerialize: (response: PutResponse) => Buffer.from(PutResponse.encode(response).finish()),
+        responseDeserialize: (bytes: Buffer) => PutResponse.decode(bytes),
+      },
+    },
+    {
+      pipeline: served(asCoordinator),
+      get: ({ request }: { request: GetRequest }, callback: Callback<GetResponse>) =>
+        asCoordinator({ id: 0, op: { $case: 'get', value: request }, timeout: undefined }, ({ result }) => {
+          if (result?.$case === 'get') callback(null, result.value);
+        }),
+      put: ({ request }: { request: PutRequest }, callback: Callback<PutResponse>) =>
+        asCoordinator({ id: 0, op: { $case: 'put', value: request }, timeout: undefined }, ({ result }) => {
+          if (result?.$case === 'put') callback(null, result.value);
+        }),
+    },
+  );
+}
+
+async function listen(
+  port: number,
+  definition: ServiceDefinition,
+  implementation: Parameters<Server['addService']>[1],
+): Promise<void> {
+  const server = new Server(options);
+  server.addService(definition, implementation);
+  await new Promise<void>((resolve, reject) =>
+    server.bindAsync(`${host}:${port}`, ServerCredentials.createInsecure(), (error) =>
+      error === null ? resolve() : reject(error),
+    ),
+  );
+}
+
+process.once('disconnect', () => process.exit(0));
+await serve(process.argv.slice(2));

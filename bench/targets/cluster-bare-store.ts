@@ -1,0 +1,55 @@
+/**
+ * Three nodes of a quorum store with nothing in it (`bare-store-node.ts`): what the libraries cost. What Kindred needs above this is what it
+ * does for its users.
+ */
+
+import { mkdir } from 'node:fs/promises';
+import { connect } from 'node:net';
+import { join } from 'node:path';
+import { freePorts } from '../../tools/free-ports.ts';
+import { type Cluster, startAll } from './cluster.ts';
+import { ServerProcess } from './server-process.ts';
+
+const host = '127.0.0.1';
+const nodes = 3;
+const nodePath = join(import.meta.dirname, 'bare-store-node.ts');
+
+/** Starts them, and waits until they accept connections. Data and logs go to `directory`. */
+export async function startBareStore({ directory }: { readonly directory: string }): Promise<Cluster> {
+  await mkdir(directory, { recursive: true });
+  const ports = await freePorts(2 * nodes);
+  const clientPorts = ports.slice(0, nodes);
+  const peerPorts = ports.slice(nodes);
+  const processes = clientPorts.map((clientPort, index) => {
+    const others = peerPorts.filter((_, other) => other !== index);
+    return new ServerProcess({
+      name: `bare store ${index + 1}`,
+      program: process.execPath,
+      args: [
+        nodePath,
+        String(clientPort),
+        String(peerPorts[index]),
+        others.join(),
+        join(directory, `n${index + 1}`),
+      ],
+      logPath: join(directory, `n${index + 1}.log`),
+      ipc: true,
+    });
+  });
+  return startAll(
+    clientPorts.map((port) => `${host}:${port}`),
+    processes,
+    async (index) => (await accepts(clientPorts[index])) && (await accepts(peerPorts[index])),
+  );
+}
+
+function accepts(port: number | undefined): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(port ?? 0, host);
+    socket.once('connect', () => {
+      socket.destroy();
+      resolve(true);
+    });
+    socket.once('error', () => resolve(false));
+  });
+}

@@ -1,0 +1,45 @@
+/** Records in the audit log every call that changes how the cluster works. */
+
+import type { AuditLog } from '../../access/audit-log.ts';
+import type { Call, Service } from '../../grpc-server/service.ts';
+
+/** The deletes here are those of ranges. Calls for single keys have no permission of their own, and are logged as writes. */
+const told: ReadonlySet<string> = new Set(['operate', 'administer', 'delete']);
+
+export function audited(service: Service, audit: Pick<AuditLog, 'tell'> | undefined): Service {
+  if (audit === undefined) return service;
+  const handlers = Object.entries(service.handlers).map(([name, handle]) => {
+    const permission = service.permissions[name];
+    const method = service.definition.methods[name];
+    if (typeof permission !== 'object' || !told.has(permission.verb) || method === undefined)
+      return [name, handle];
+    const toldHandler = async (request: unknown, call: Call): Promise<unknown> => {
+      const identity = call.rights?.describe().identity ?? '';
+      const event = {
+        event: 'administration',
+        method: method.name,
+        identity,
+        request: shown(request),
+      } as const;
+      try {
+        const answer = await handle(request, call);
+        audit.tell({ ...event, outcome: 'done' });
+        return answer;
+      } catch (error) {
+        audit.tell({ ...event, outcome: 'failed' });
+        throw error;
+      }
+    };
+    return [name, toldHandler];
+  });
+  return { ...service, handlers: Object.fromEntries(handlers) };
+}
+
+/** The request in a readable form, without the hashes of tokens. */
+function shown(value: unknown): unknown {
+  if (value instanceof Uint8Array) return Buffer.from(value).toString();
+  if (Array.isArray(value)) return value.map(shown);
+  if (typeof value !== 'object' || value === null) return value;
+  const fields = Object.entries(value).filter(([name]) => name !== 'hash');
+  return Object.fromEntries(fields.map(([name, field]) => [name, shown(field)]));
+}

@@ -1,0 +1,98 @@
+/** New buckets and new settings of buckets, from the names and values of a configuration file. */
+
+import { parse } from 'yaml';
+import { asWritten } from '../../config/config.ts';
+import { ConfigError } from '../../config/config-error.ts';
+import { parseConfig } from '../../config/parse-config.ts';
+import { invalid, OperationError } from '../../core/coordinator/failure.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import { type BucketSettings, copiesProblem } from '../../core/cluster-map/change-bucket.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { checkBucketName } from '../key-value/named-key.ts';
+
+type Settings = Readonly<Record<string, string>>;
+
+/** Settings of a bucket that can never change. */
+const fixed = ['name', 'conflict_policy'];
+
+/** What a node can handle, in bytes. More copies of a key can make its record larger. */
+export interface CarriedBytes {
+  readonly frameBytesMax: number;
+  readonly recordBytesMax: number;
+}
+
+/** A complete bucket. Throws OperationError. */
+export function newBucket(map: ClusterMap, name: string, settings: Settings, carried: CarriedBytes): Bucket {
+  checkBucketName(name, 'name');
+  if ('name' in settings) throw invalid('settings', 'has a name, which belongs in the field of that name');
+  return checkedBucket(map, { name, ...readSettings(settings) }, carried);
+}
+
+/**
+ * The new values of the named settings. The others are left out, so that they can't undo a concurrent update. Throws OperationError.
+ */
+export function newSettings(
+  map: ClusterMap,
+  bucket: Bucket,
+  settings: Settings,
+  carried: CarriedBytes,
+): BucketSettings {
+  const kept = Object.keys(settings).find((field) => fixed.includes(field));
+  if (kept !== undefined)
+    throw invalid('settings', `has ${kept}, which cannot change: create another bucket`);
+  const written = asWritten(bucket) as Readonly<Record<string, unknown>>;
+  const { replication: copies = map.replication, ...read } = readSettings(settings);
+  // The new settings apply at once, but another N only when the keys have been copied. So the settings have to suit both.
+  const changed = checkedBucket(map, { ...written, ...read }, carried);
+  const isNamed = (field: string): boolean => field.replace(/[A-Z]/g, '_$&').toLowerCase() in read;
+  const rest: BucketSettings = Object.fromEntries(
+    Object.entries(changed).filter(([field]) => isNamed(field)),
+  );
+  if (!('replication' in settings)) return rest;
+  const { replication } = checkedBucket(map, { ...written, ...read, replication: copies }, carried);
+  return { ...rest, replication };
+}
+
+/** Values as a file has them. Empty ones are left out, so that the default takes their place. */
+function readSettings(settings: Settings): Readonly<Record<string, unknown>> {
+  const read = Object.entries(settings).map(([field, text]) => {
+    try {
+      return [field, text === '' ? undefined : parse(text)];
+    } catch {
+      throw invalid('settings', `${field} is no value of YAML: ${text}`);
+    }
+  });
+  return Object.fromEntries(read);
+}
+
+/** Checks a bucket against the rest of the cluster, as a node checks its configuration file. */
+function checkedBucket(
+  map: ClusterMap,
+  written: Readonly<Record<string, unknown>>,
+  { frameBytesMax, recordBytesMax }: CarriedBytes,
+): Bucket {
+  const { present, change } = map;
+  const { members } = change === undefined || change.step === 'tidy' ? present : change.other;
+  const others = present.buckets.filter(({ name }) => name !== written['name']);
+  const copies = Number(written['replication'] ?? map.replication);
+  const problem = Number.isInteger(copies) ? copiesProblem(copies, members.length) : undefined;
+  if (problem !== undefined) throw new OperationError({ kind: 'change-refused', cause: 'state', problem });
+  // In a file, this has to be the greatest N. Here each bucket names its own.
+  const greatest = Math.max(map.replication, ...others.map(({ replication }) => replication), copies || 1);
+  const flags = [
+    { path: 'members', value: asWritten(members.map(({ ringName: _, ...member }) => member)) },
+    { path: 'node', value: members[0]?.id },
+    { path: 'cluster.replication', value: greatest },
+    { path: 'limits.record_bytes_max', value: recordBytesMax },
+    { path: 'peers.frame_bytes_max', value: frameBytesMax },
+    { path: 'buckets', value: [{ replication: map.replication, ...written }] },
+  ];
+  try {
+    const { config } = parseConfig({ flags: flags.map((flag) => ({ ...flag, name: 'cluster' })) });
+    return config.buckets.find(({ name }) => name === written['name']) as Bucket;
+  } catch (error) {
+    if (!(error instanceof ConfigError)) throw error;
+    const problems = error.problems.map((problem) => problem.replace(/^cluster: buckets\[0\]\.?/, ''));
+    throw invalid('settings', problems.join('; '));
+  }
+}

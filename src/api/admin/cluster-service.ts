@@ -1,0 +1,274 @@
+/** ClusterService: plans, applies and aborts changes of the members, recovers the cluster, shows how far a change is, and creates buckets. */
+
+import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
+import { type Call, type Service, service } from '../../grpc-server/service.ts';
+import { asWritten } from '../../config/config.ts';
+import { onBucket, onCluster } from '../../core/access/permission.ts';
+import { invalid } from '../../core/coordinator/failure.ts';
+import { nodeId } from '../../core/identity.ts';
+import type { ChangeStep, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
+import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
+import {
+  type BucketCopies,
+  type ClusterChange,
+  ClusterChange_State,
+  type ClusterMember,
+  ClusterServiceDefinition,
+  type ClusterStatus,
+  MemberState,
+  type PlanChangeRequest,
+  type ChangePlan as WirePlan,
+  ChangeStep as WireStep,
+} from '../../gen/kindred/v1/cluster.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type {
+  Administration,
+  ChangePlan,
+  ChangeWish,
+  MemberStatus,
+  ObservedChange,
+} from '../../reconfiguration/admin/administration.ts';
+import { accepted } from './accepted-change.ts';
+import { type CarriedBytes, newBucket, newSettings } from './bucket-changes.ts';
+import { namedBucket } from '../key-value/named-key.ts';
+
+export interface ClusterDependencies {
+  readonly administration: Administration;
+  readonly carried: CarriedBytes;
+  /** The layout in use. */
+  readonly layout: Pick<
+    ClusterLayout,
+    'map' | 'buckets' | 'partitions' | 'replication' | 'placementFor' | 'heldPartitions'
+  >;
+}
+
+export function clusterService({ administration, carried, layout }: ClusterDependencies): Service {
+  return service(
+    ClusterServiceDefinition,
+    {
+      async planChange(request: PlanChangeRequest) {
+        return { plan: planMessage(await accepted(administration.plan(wishOf(request)))) };
+      },
+      async applyChange({ planId }) {
+        if (planId === '') throw invalid('plan_id', 'is required: PlanChange gives it');
+        const { map } = await accepted(administration.apply(planId));
+        return { mapNumber: map.number };
+      },
+      async abortChange({ lost }) {
+        const { map } = await accepted(administration.abort({ lost: lost.map(nodeId) }));
+        return { mapNumber: map.number };
+      },
+      async recoverCluster({ lost, confirm }) {
+        const { map, left } = await accepted(administration.recover({ lost: lost.map(nodeId), confirm }));
+        return {
+          mapNumber: map.number,
+          deciders: map.deciders.map(({ node }) => node),
+          copies: left.copies,
+          partitions: left.partitions,
+          partitionsWithOneCopy: left.one,
+          partitionsWithoutCopy: left.none,
+        };
+      },
+      async getClusterStatus() {
+        return { status: await statusMessage(administration, layout) };
+      },
+      async createBucket({ name, settings }) {
+        const bucket = newBucket(layout.map, name, settings, carried);
+        return { mapNumber: (await accepted(administration.createBucket(bucket))).map.number };
+      },
+      async updateBucket({ name, settings }) {
+        const present = namedBucket(name, layout.buckets, 'name');
+        const changed = newSettings(layout.map, present, settings, carried);
+        const { map } = await accepted(administration.updateBucket(present.name, changed));
+        const isCopied = changedCopies(map).some((bucket) => bucket.name === present.name);
+        return { mapNumber: map.number, isCopied: isCopied && map.change?.step !== 'tidy' };
+      },
+      async deleteBucket({ name }) {
+        // Unlike elsewhere, an empty name does not mean "default" here.
+        if (name === '') throw invalid('name', 'is required');
+        const { map } = await accepted(administration.deleteBucket(name));
+        return { mapNumber: map.number };
+      },
+      async advanceRevisions({ minRevision }) {
+        const { map } = await accepted(administration.advanceRevisions(minRevision));
+        return { revisionFloor: revisionFloor(map.roundsFrom) };
+      },
+      async exportConfiguration(_request: object, _call: Call) {
+        return {
+          configuration: configurationText(layout.map),
+          recentRevision: administration.recentRevision(),
+        };
+      },
+    },
+    {
+      planChange: onCluster('administer'),
+      applyChange: onCluster('administer'),
+      abortChange: onCluster('administer'),
+      recoverCluster: onCluster('administer'),
+      getClusterStatus: onCluster('inspect'),
+      createBucket: onBucket('administer', ({ name }) => name),
+      updateBucket: onBucket('administer', ({ name }) => name),
+      deleteBucket: onBucket('administer', ({ name }) => name),
+      advanceRevisions: onBucket('operate', ({ bucket }) => bucket),
+      exportConfiguration: onCluster('inspect'),
+    },
+    {
+      writes: [
+        'ApplyChange',
+        'AbortChange',
+        'RecoverCluster',
+        'CreateBucket',
+        'UpdateBucket',
+        'DeleteBucket',
+        'AdvanceRevisions',
+      ],
+    },
+  );
+}
+
+function wishOf({ add, remove, replace, weights, zones, lost }: PlanChangeRequest): ChangeWish {
+  return {
+    add: add.map(nodeId),
+    remove: remove.map(nodeId),
+    replace: replace.map(({ oldId, newId }) => [nodeId(oldId), nodeId(newId)] as const),
+    weights,
+    zones,
+    lost: lost.map(nodeId),
+  };
+}
+
+function planMessage({ id, mapNumber, moves, notes }: ChangePlan): WirePlan {
+  return {
+    id,
+    mapNumber,
+    copiesMoved: moves.copies,
+    copies: moves.of,
+    members: moves.members.map(({ node, before, after, gains }) => ({
+      id: node,
+      copiesBefore: before,
+      copiesAfter: after,
+      copiesReceived: gains,
+    })),
+    notes: [...notes],
+  };
+}
+
+async function statusMessage(
+  administration: Pick<Administration, 'status'>,
+  layout: ClusterDependencies['layout'],
+): Promise<ClusterStatus> {
+  const { map, members, waiting, waitsFor, change } = await administration.status();
+  const all = [
+    // What a node has moved is interesting only until the change has ended.
+    ...members.map((status) =>
+      memberMessage(map.change === undefined ? { ...status, progress: undefined } : status, layout),
+    ),
+    ...waiting.map((member) => nodeMessage(member, MemberState.MEMBER_STATE_WAITING)),
+  ];
+  return {
+    clusterId: map.clusterId,
+    mapNumber: map.number,
+    members: all.sort((a, b) => (a.id < b.id ? -1 : 1)),
+    change: changeMessage(map, change),
+    waitsFor: [...waitsFor],
+    droppedBuckets: (map.deleted ?? []).flatMap(({ name, isGone }) => (isGone ? [] : name)),
+  };
+}
+
+const states: Readonly<Record<MemberStatus['role'], MemberState>> = {
+  member: MemberState.MEMBER_STATE_MEMBER,
+  coming: MemberState.MEMBER_STATE_JOINING,
+  leaving: MemberState.MEMBER_STATE_LEAVING,
+};
+
+function memberMessage(
+  { member, role, isDecider, progress }: MemberStatus,
+  layout: ClusterDependencies['layout'],
+): ClusterMember {
+  return {
+    ...nodeMessage(member, states[role]),
+    ownedFraction: ownedFraction(member, role, layout),
+    decides: isDecider,
+    progress: progress && {
+      done: progress.done,
+      partitions: progress.partitions,
+      partitionsDone: progress.partitionsDone,
+      records: progress.records,
+      bytes: progress.bytes,
+    },
+  };
+}
+
+/** For a node that joins or leaves: the share that it has yet to get or to hand over. */
+function ownedFraction(
+  { id }: MapMember,
+  role: MemberStatus['role'],
+  { partitions, replication, placementFor, heldPartitions }: ClusterDependencies['layout'],
+): number {
+  if (role === 'member') return placementFor(replication).ownedFraction(id);
+  return heldPartitions(replication, id).length / partitions;
+}
+
+/** A node that owns nothing. */
+function nodeMessage(
+  { id, host, clientPort, peerPort, zone, weight }: MapMember,
+  state: MemberState,
+): ClusterMember {
+  const name = host.includes(':') ? `[${host}]` : host;
+  return {
+    id,
+    state,
+    address: `${name}:${clientPort}`,
+    peerAddress: `${name}:${peerPort}`,
+    zone,
+    weight,
+    ownedFraction: 0,
+    decides: false,
+    progress: undefined,
+  };
+}
+
+const steps: Readonly<Record<ChangeStep, WireStep>> = {
+  copy: WireStep.CHANGE_STEP_COPY,
+  both: WireStep.CHANGE_STEP_BOTH,
+  tidy: WireStep.CHANGE_STEP_TIDY,
+};
+
+const changeStates: Readonly<Record<ObservedChange['state'], ClusterChange_State>> = {
+  running: ClusterChange_State.STATE_RUNNING,
+  done: ClusterChange_State.STATE_DONE,
+  aborted: ClusterChange_State.STATE_ABORTED,
+};
+
+/** The buckets whose number of copies changes. */
+function changedCopies({ present, change }: ClusterMap): readonly BucketCopies[] {
+  if (change === undefined) return [];
+  const [before, after] = change.step === 'tidy' ? [change.other, present] : [present, change.other];
+  return before.buckets.flatMap(({ name, replication: copiesBefore }) => {
+    const copiesAfter = after.buckets.find((bucket) => bucket.name === name)?.replication ?? copiesBefore;
+    return copiesAfter === copiesBefore ? [] : { name, copiesBefore, copiesAfter };
+  });
+}
+
+function changeMessage(map: ClusterMap, change: ObservedChange | undefined): ClusterChange | undefined {
+  const step = map.change === undefined ? WireStep.CHANGE_STEP_UNSPECIFIED : steps[map.change.step];
+  const buckets = [...changedCopies(map)];
+  if (change === undefined) {
+    // This node has just started, and knows the change from the map alone.
+    if (map.change === undefined) return undefined;
+    const state = ClusterChange_State.STATE_RUNNING;
+    return { state, step, mapNumber: map.number, duration: undefined, buckets };
+  }
+  const { state, mapNumber, durationMs } = change;
+  return { state: changeStates[state], step, mapNumber, duration: durationOfMs(durationMs), buckets };
+}
+
+/** The cluster as it is now, as a configuration file in JSON. */
+function configurationText({ clusterId, replication, partitions, present }: ClusterMap): string {
+  // No bucket of a file may have more copies than that.
+  const most = Math.max(replication, ...present.buckets.map((bucket) => bucket.replication));
+  const cluster = { id: clusterId, replication: most, partitions };
+  // A file has no ring names: a node that replaced another has that name from the map alone.
+  const members = present.members.map(({ ringName: _, ...member }) => member);
+  return JSON.stringify(asWritten({ cluster, members, buckets: present.buckets }));
+}

@@ -1,0 +1,236 @@
+/** DiagnosticService: shows what each replica of a key holds, how far replicas differ, and how this node is doing. Changes nothing. */
+
+import { status } from '@grpc/grpc-js';
+import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
+import { type Call, type Service, service } from '../../grpc-server/service.ts';
+import type { Coordination, ReplicaView } from '../../coordinator/operation.ts';
+import { keyTarget, onBucketOrAll, onCluster, onKey } from '../../core/access/permission.ts';
+import { dotText, type VectorClock } from '../../core/causality/clocks.ts';
+import {
+  distinctVersions,
+  hasLiveState,
+  isLive,
+  mergeRecords,
+  type VersionedRecord,
+} from '../../core/causality/record.ts';
+import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
+import type { NodeId } from '../../core/identity.ts';
+import { partitionOf, tokenOf } from '../../core/layout/token.ts';
+import type { HotSpots } from '../../core/traffic/hot-spots.ts';
+import type { Env } from '../../env/env.ts';
+import {
+  DiagnosticServiceDefinition,
+  type GetHotSpotsRequest,
+  type InspectKeyRequest,
+  type InspectKeyResponse,
+  type MeasureDivergenceRequest,
+  type MeasureDivergenceResponse,
+  type ReplicaView as WireView,
+} from '../../gen/kindred/v1/diagnostic.ts';
+import { type ItemStatus, Value, type Version as WireVersion } from '../../gen/kindred/v1/types.ts';
+import { drawKeys, measureDivergence, type SampledStore } from './divergence.ts';
+import { hotSpotsResponse } from './hot-spots.ts';
+import { mergedVersion } from '../key-value/merged-value.ts';
+import { type KeyLimits, namedBucket, namedKey } from '../key-value/named-key.ts';
+import { versionMessage } from '../key-value/read-response.ts';
+import { nodeMessage, nodeStateMessage, type TopologyDependencies } from './topology-service.ts';
+
+/** How a node is doing. `gauges` are figures by name, with the unit at the end. `alarms` are sentences about what needs attention. */
+export interface NodeSnapshot {
+  readonly gauges: Readonly<Record<string, number>>;
+  readonly alarms: readonly string[];
+}
+
+export interface DiagnosticDependencies {
+  readonly self: NodeId;
+  readonly env: Env;
+  readonly coordination: Coordination;
+  readonly topology: TopologyDependencies;
+  readonly snapshot: () => NodeSnapshot;
+  /** What this node holds. Samples are drawn from it. */
+  readonly sampledStore: SampledStore;
+  readonly hotSpots: HotSpots;
+}
+
+/** Keys that a measurement of divergence draws when the request names no number. */
+const sampleKeysDefault = 1_000;
+/** Most keys that a measurement of divergence may draw. */
+const sampleKeysMax = 10_000;
+
+export function diagnosticService(dependencies: DiagnosticDependencies, limits: KeyLimits): Service {
+  const { self, env, coordination, topology, snapshot, sampledStore, hotSpots } = dependencies;
+  return service(
+    DiagnosticServiceDefinition,
+    {
+      async inspectKey(request: InspectKeyRequest, call: Call): Promise<InspectKeyResponse> {
+        // Whoever may inspect a key need not be allowed to read its values.
+        const target = keyTarget(request.key);
+        const refusal = request.includeData ? call.rights?.refusal('read', target) : undefined;
+        if (refusal !== undefined) throw new OperationError(refusal);
+        const mayRead = call.rights?.allows('read', target) !== false;
+        const shown = request.includeData ? 'all' : mayRead ? 'metadata' : 'nothing';
+        const { bucket, recordKey } = namedKey(request.key, topology.buckets, limits);
+        const views = await coordination.inspect(recordKey, bucket, call.deadlineMs);
+        const nowMicros = env.clock.wallMicros();
+        const placement = topology.placementFor(bucket.replication);
+        const partition = partitionOf(tokenOf(topology.hash64, recordKey), placement.layout.partitions);
+        let merged: VersionedRecord | undefined;
+        for (const { answer } of views) {
+          if (answer.kind !== 'found') continue;
+          merged =
+            merged === undefined ? answer.record : mergeRecords(merged, answer.record, bucket.conflictPolicy);
+        }
+        return {
+          replicas: views.map((view) => ({
+            nodeId: view.node,
+            home: placement.isHome(partition, view.node),
+            state: nodeStateMessage(topology.viewOf(view.node).state),
+            ...viewMessage(view.answer, nowMicros, shown),
+          })),
+          merged: merged === undefined ? [] : versionsOf(merged, nowMicros, shown),
+          explanation: explain(views, merged, nowMicros),
+        };
+      },
+      async measureDivergence(
+        { bucket: name, sampleKeys }: MeasureDivergenceRequest,
+        call: Call,
+      ): Promise<MeasureDivergenceResponse> {
+        if (sampleKeys > sampleKeysMax) {
+          throw invalid('sample_keys', `is ${grouped(sampleKeys)}; the limit is ${grouped(sampleKeysMax)}`);
+        }
+        const bucket = name === '' ? undefined : namedBucket(name, topology.buckets, 'bucket');
+        const count = sampleKeys === 0 ? sampleKeysDefault : sampleKeys;
+        const nowMs = env.clock.monotonicMs();
+        // Half of the time is for drawing keys, the other half for asking their replicas.
+        const drawUntilMs = nowMs + (call.deadlineMs - nowMs) / 2;
+        const keys = await drawKeys(sampledStore, env, bucket, count, drawUntilMs);
+        const divergence = await measureDivergence(coordination, env, keys, call.deadlineMs);
+        const { sampled, divergent, unknown, unansweredBy, oldestMs } = divergence;
+        const oldestDivergence = oldestMs === undefined ? undefined : durationOfMs(oldestMs);
+        return { sampled, divergent, unknown, oldestDivergence, unansweredBy: [...unansweredBy] };
+      },
+      async getHotSpots(request: GetHotSpotsRequest) {
+        return hotSpotsResponse(hotSpots, request, env.clock.monotonicMs());
+      },
+      async getNodeStatus() {
+        const { gauges, alarms } = snapshot();
+        const whole: Record<string, number> = {};
+        // The message has whole numbers only.
+        for (const [name, value] of Object.entries(gauges)) whole[name] = Math.max(0, Math.round(value));
+        return { node: nodeMessage(self, topology, false), gauges: whole, alarms: [...alarms] };
+      },
+    },
+    {
+      inspectKey: onKey('inspect'),
+      getNodeStatus: onCluster('inspect'),
+      getHotSpots: onCluster('inspect'),
+      measureDivergence: onBucketOrAll('inspect'),
+    },
+  );
+}
+
+/** What callers see of values. `metadata`: also the content type, but no data. */
+type ShownParts = 'all' | 'metadata' | 'nothing';
+
+function viewMessage(
+  answer: ReplicaView['answer'],
+  nowMicros: number,
+  shown: ShownParts,
+): Pick<WireView, 'versions' | 'contextText' | 'storedBytes' | 'error' | 'damaged'> {
+  const empty = { versions: [], contextText: '', storedBytes: 0, error: undefined, damaged: false };
+  switch (answer.kind) {
+    case 'found':
+      return {
+        ...empty,
+        versions: versionsOf(answer.record, nowMicros, shown),
+        contextText: clockText(answer.record.clock),
+        storedBytes: answer.bytes,
+      };
+    case 'absent':
+      return empty;
+    case 'damaged':
+      return { ...empty, damaged: true };
+    case 'unreachable':
+      return { ...empty, error: unreachable(answer.why) };
+  }
+}
+
+/** All that a record has. A value that merges by itself is left out once it is deleted or has expired. */
+function versionsOf(record: VersionedRecord, nowMicros: number, shown: ShownParts): WireVersion[] {
+  const omitData = shown !== 'all';
+  const versions = record.versions.map((version) => {
+    const message = versionMessage(version, nowMicros, omitData);
+    if (shown === 'nothing' && message.body?.$case === 'value') message.body.value = Value.create();
+    return message;
+  });
+  if (record.state !== undefined && hasLiveState(record, nowMicros))
+    versions.push(mergedVersion(record.state, omitData));
+  return versions;
+}
+
+function unreachable(why: string): ItemStatus {
+  return { code: status.UNAVAILABLE, message: why, detail: undefined };
+}
+
+function clockText(clock: VectorClock): string {
+  return `{${clock.map(dotText).join(', ')}}`;
+}
+
+/** Explains in a few sentences what the replicas hold. */
+export function explain(
+  views: readonly ReplicaView[],
+  merged: VersionedRecord | undefined,
+  nowMicros: number,
+): string {
+  const silent = views.filter(({ answer }) => answer.kind === 'unreachable').map(({ node }) => node);
+  const damaged = views.filter(({ answer }) => answer.kind === 'damaged').map(({ node }) => node);
+  const behind = views
+    .filter(({ answer }) => merged !== undefined && isBehind(answer, merged))
+    .map(({ node }) => node);
+  const sentences = [stateSentence(merged, nowMicros, silent.length === views.length)];
+  if (behind.length > 0) {
+    sentences.push(
+      `${list(behind)} ${behind.length === 1 ? 'has' : 'have'} not seen all of it; a read at QUORUM repairs that.`,
+    );
+  } else if (merged !== undefined && silent.length + damaged.length === 0) {
+    sentences.push(views.length === 1 ? 'It has one replica.' : `All ${views.length} replicas agree.`);
+  }
+  if (damaged.length > 0) {
+    sentences.push(
+      `The record on ${list(damaged)} failed its checksum: it is not served, and is replaced from the others at the next read or write.`,
+    );
+  }
+  if (silent.length > 0) sentences.push(`${list(silent)} gave no answer.`);
+  return sentences.join(' ');
+}
+
+function isBehind(answer: ReplicaView['answer'], merged: VersionedRecord): boolean {
+  if (answer.kind === 'absent') return true;
+  return answer.kind === 'found' && clockText(answer.record.clock) !== clockText(merged.clock);
+}
+
+function stateSentence(merged: VersionedRecord | undefined, nowMicros: number, allSilent: boolean): string {
+  if (allSilent) return 'No replica answered, so nothing is known about the key.';
+  if (merged === undefined) return 'No replica that answered has ever seen the key.';
+  const versions = distinctVersions(merged);
+  const live = versions.filter((version) => isLive(version, nowMicros)).length;
+  if (hasLiveState(merged, nowMicros)) {
+    if (live === 0) return 'The key holds a value that merges by itself.';
+    return 'Puts and updates of the key raced: read it, delete it, and write what it should hold.';
+  }
+  if (merged.state !== undefined && live === 0) return 'The key is deleted or has expired.';
+  if (versions.length === 0) return 'The key has a history but holds nothing.';
+  if (live === 0) {
+    const expired = versions.some((version) => version.value !== undefined);
+    return expired ? 'The key has expired.' : 'The key is deleted.';
+  }
+  if (versions.length === 1) return 'The key holds one version.';
+  const deletions = versions.length - live;
+  const what = deletions === 0 ? '' : `, ${deletions} of them deleted or expired`;
+  return `The key holds ${versions.length} versions that raced${what}: read them, merge, and put the result with the context.`;
+}
+
+function list(nodes: readonly string[]): string {
+  if (nodes.length < 2) return nodes.join('');
+  return `${nodes.slice(0, -1).join(', ')} and ${nodes.at(-1)}`;
+}

@@ -1,0 +1,55 @@
+/** How much an operation has moved, for quotas. */
+
+import type { Change, GetResponse } from '../../gen/kindred/v1/kv.ts';
+import type { Key, MergedValue, Value } from '../../gen/kindred/v1/types.ts';
+import { weightOfValue } from '../key-value/merged-value.ts';
+
+interface AnyRequest {
+  readonly key?: Key | undefined;
+  /** The value of a put. */
+  readonly value?: Value | undefined;
+  /** The changes of an update. */
+  readonly changes?: readonly Change[];
+}
+
+interface AnyAnswer {
+  readonly versions?: GetResponse['versions'];
+  /** What a write found whose condition was false. */
+  readonly current?: GetResponse | undefined;
+  /** The value that an update returned. */
+  readonly value?: MergedValue | undefined;
+}
+
+/** The bytes of a change besides names, members and values. */
+const changeBytes = 8;
+
+/** The approximate size of the key, the values and the changes in request and answer. */
+export function movedBytes(request: AnyRequest, answered: object): number {
+  const answer: AnyAnswer = answered;
+  const { key } = request;
+  let bytes = (key?.key.length ?? 0) + (key?.groupKey?.length ?? 0) + bytesOf(request.value);
+  for (const change of request.changes ?? []) bytes += bytesOfChange(change);
+  for (const { body } of answer.versions ?? answer.current?.versions ?? []) {
+    if (body?.$case === 'value') bytes += bytesOf(body.value);
+    else if (body?.$case === 'merged') bytes += weightOfValue(body.value);
+  }
+  return answer.value === undefined ? bytes : bytes + weightOfValue(answer.value);
+}
+
+function bytesOf(value: Value | undefined): number {
+  if (value === undefined) return 0;
+  const { data, contentType, metadata } = value;
+  let bytes = data.length + contentType.length;
+  for (const name in metadata) bytes += name.length + (metadata[name] as string).length;
+  return bytes;
+}
+
+function bytesOfChange({ path, change }: Change): number {
+  let bytes = changeBytes;
+  for (const name of path) bytes += name.length;
+  if (change?.$case === 'assign') return bytes + bytesOf(change.value);
+  if (change?.$case !== 'set' && change?.$case !== 'onceSet') return bytes;
+  for (const members of [change.value.add, change.value.remove])
+    for (const member of members) bytes += member.length;
+  return bytes;
+}

@@ -1,0 +1,204 @@
+/** OperationService: starts, shows and cancels repairs of what this node holds, and deletions of many keys. */
+
+import { status } from '@grpc/grpc-js';
+import { timestampOf } from '../../grpc-server/protobuf-time.ts';
+import { type Service, type StreamingCall, service } from '../../grpc-server/service.ts';
+import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../../core/access/permission.ts';
+import { OperationError } from '../../core/coordinator/failure.ts';
+import type { NodeId } from '../../core/identity.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import type { Env } from '../../env/env.ts';
+import {
+  type LongRunning,
+  LongRunning_State,
+  OperationServiceDefinition,
+  type StartDeleteRequest,
+  type StartRepairRequest,
+} from '../../gen/kindred/v1/operation.ts';
+import { ErrorReason, type ItemStatus, WriteOutcome } from '../../gen/kindred/v1/types.ts';
+import type {
+  OperationScope,
+  OperationState,
+  Operations,
+  OperationView,
+  Started,
+} from '../../repair/operations.ts';
+import { type RepairDependencies, runRepair } from '../../repair/repair-operation.ts';
+import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from '../scan/delete-range.ts';
+import { namedBucket } from '../key-value/named-key.ts';
+
+export interface OperationServiceDependencies {
+  readonly self: NodeId;
+  readonly env: Env;
+  readonly operations: Operations;
+  readonly repair: RepairDependencies;
+  readonly buckets: ReadonlyMap<string, Bucket>;
+  /** Under which number the bucket's keys are compared: see core/layout/owner-class.ts. */
+  readonly ownerClassOf: (bucket: string) => number | undefined;
+  readonly deletions: DeleteRangeDependencies;
+}
+
+/** Whoever may delete keys with some prefix may delete all of those. */
+const deletePermission: Permission<StartDeleteRequest> = {
+  verb: 'delete',
+  on: ({ range }) => rangeTarget(range),
+};
+
+/** How often a watch checks the progress. */
+const watchMs = 200;
+
+const states: Readonly<Record<OperationState, LongRunning_State>> = {
+  running: LongRunning_State.STATE_RUNNING,
+  done: LongRunning_State.STATE_DONE,
+  failed: LongRunning_State.STATE_FAILED,
+  cancelled: LongRunning_State.STATE_CANCELLED,
+};
+
+export function operationService(dependencies: OperationServiceDependencies): Service {
+  const { self, operations } = dependencies;
+  const found = (id: string): OperationView => {
+    const view = operations.get(id);
+    if (view === undefined) throw new OperationError({ kind: 'operation-unknown', node: self });
+    return view;
+  };
+  return service(
+    OperationServiceDefinition,
+    {
+      async startRepair(request) {
+        return { operation: operationMessage(startRepair(dependencies, request), self) };
+      },
+      async startDelete(request) {
+        return { operation: operationMessage(startDelete(dependencies, request), self) };
+      },
+      async getOperation({ id }) {
+        return { operation: operationMessage(found(id), self) };
+      },
+      async listOperations({ runningOnly }) {
+        const all = operations.list().filter((view) => !runningOnly || view.state === 'running');
+        return { operations: all.map((view) => operationMessage(view, self)) };
+      },
+      async cancelOperation({ id }) {
+        const view = operations.cancel(id);
+        if (view === undefined) throw new OperationError({ kind: 'operation-unknown', node: self });
+        return { operation: operationMessage(view, self) };
+      },
+      async watchOperation({ id }, call) {
+        await watch(dependencies, found(id), call);
+      },
+    },
+    {
+      startRepair: onBucketOrAll('operate'),
+      startDelete: deletePermission,
+      getOperation: onCluster('inspect'),
+      listOperations: onCluster('inspect'),
+      cancelOperation: onCluster('operate'),
+      watchOperation: onCluster('inspect'),
+    },
+    { watches: ['WatchOperation'] },
+  );
+}
+
+function startRepair(
+  { env, operations, repair, buckets, ownerClassOf }: OperationServiceDependencies,
+  { bucket: name, dryRun, bytesPerSecondMax }: StartRepairRequest,
+): OperationView {
+  const bucket = name === '' ? undefined : namedBucket(name, buckets, 'bucket');
+  if (operations.isStopped) throw new OperationError({ kind: 'draining' });
+  const request = {
+    bucket: bucket?.name,
+    replication: bucket && ownerClassOf(bucket.name),
+    dryRun,
+    bytesPerSecondMax: bytesPerSecondMax === 0 ? undefined : bytesPerSecondMax,
+  };
+  const started = operations.start('repair', (run) => runRepair({ ...repair, env }, request, run), {
+    dryRun,
+    bucket: bucket?.name,
+  });
+  return begun(started, repairText);
+}
+
+function startDelete(
+  { operations, deletions }: OperationServiceDependencies,
+  request: StartDeleteRequest,
+): OperationView {
+  const range = deleteRangeOf(request, deletions);
+  if (operations.isStopped) throw new OperationError({ kind: 'draining' });
+  const scope = { dryRun: range.dryRun, bucket: range.bucket.name };
+  const started = operations.start('delete', (run) => deleteRange(deletions, range, run), scope);
+  return begun(started, ({ bucket }) => `a deletion of keys of bucket "${bucket}"`);
+}
+
+/** Throws OperationError if another operation of this kind is running. */
+function begun(started: Started, textOf: (scope: OperationScope) => string): OperationView {
+  if (started.kind === 'started') return started.operation;
+  const { id, scope } = started.running;
+  throw new OperationError({
+    kind: 'operation-running',
+    problem: `${textOf(scope)} is running already: ${id}`,
+  });
+}
+
+/** `a dry run of the repair of bucket "carts"`. */
+function repairText({ dryRun, bucket }: OperationScope): string {
+  const what = bucket === undefined ? 'of all buckets' : `of bucket "${bucket}"`;
+  return `a ${dryRun ? 'dry run of the repair' : 'repair'} ${what}`;
+}
+
+/** Sends the operation now, after each progress, and when the operation has ended. */
+async function watch(
+  { env, self, operations }: OperationServiceDependencies,
+  first: OperationView,
+  call: StreamingCall<{ operation: LongRunning }>,
+): Promise<void> {
+  let seen: OperationView | undefined = first;
+  await call.send({ operation: operationMessage(first, self) });
+  const { id } = first;
+  while (seen?.state === 'running' && !call.cancelled) {
+    // A node that shuts down does not wait for watches. It ends them, and clients can watch again later.
+    if (operations.isStopped) throw new OperationError({ kind: 'draining' });
+    await new Promise<void>((resolve) => {
+      env.timers.after(watchMs, resolve);
+    });
+    const now: OperationView | undefined = operations.get(id);
+    // A new object means progress, because views are replaced and never modified.
+    if (now !== undefined && now !== seen) await call.send({ operation: operationMessage(now, self) });
+    seen = now;
+  }
+}
+
+function operationMessage(view: OperationView, self: NodeId): LongRunning {
+  return {
+    id: view.id,
+    kind: view.kind,
+    state: states[view.state],
+    progress: view.progress,
+    startedAt: timestampOf(view.startedAtMicros),
+    finishedAt: view.finishedAtMicros === undefined ? undefined : timestampOf(view.finishedAtMicros),
+    counters: { ...view.counters },
+    error: view.error === undefined ? undefined : itemStatus(status.ABORTED, view.error),
+    nodeId: self,
+    detail: view.detail,
+    dryRun: view.scope.dryRun,
+    bucket: view.scope.bucket ?? '',
+  };
+}
+
+function itemStatus(code: number, message: string): ItemStatus {
+  return {
+    code,
+    message,
+    detail: {
+      reason: ErrorReason.ERROR_REASON_UNSPECIFIED,
+      writeOutcome: WriteOutcome.WRITE_OUTCOME_UNSPECIFIED,
+      safeToRetry: true,
+      retryAfter: undefined,
+      required: 0,
+      alive: 0,
+      answered: 0,
+      failures: [],
+      topologyEpoch: 0,
+      context: new Uint8Array(0),
+      field: '',
+    },
+  };
+}

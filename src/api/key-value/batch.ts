@@ -1,0 +1,142 @@
+/** Batches: independent items, of which a limited number is processed at once. Each is answered as soon as it is done. */
+
+import type { StreamingCall } from '../../grpc-server/service.ts';
+import type { LimitConfig } from '../../config/config.ts';
+import { grouped, invalid, tooLarge } from '../../core/coordinator/failure.ts';
+import type {
+  BatchGetRequest,
+  BatchGetResponse,
+  BatchWriteRequest,
+  BatchWriteResponse,
+  Mutation,
+} from '../../gen/kindred/v1/kv.ts';
+import type { WriteOptions } from '../../gen/kindred/v1/types.ts';
+import { type CarriedOperations, oneOf } from './forwarded-operation.ts';
+import { fromClient, type OperationTable } from './operation.ts';
+import { requestIdBytes, requestIdOf } from './request-options.ts';
+
+export type MutationName = NonNullable<Mutation['op']>['$case'];
+
+export async function batchGet(
+  { keys, options }: BatchGetRequest,
+  call: StreamingCall<BatchGetResponse>,
+  operations: CarriedOperations,
+  limits: Pick<LimitConfig, 'batchItemsMax'>,
+): Promise<void> {
+  checkItems(keys.length, limits.batchItemsMax, 'keys');
+  if (options !== undefined && options.minContext.length > 0) {
+    throw invalid('options.min_context', 'belongs to one key, and a batch has several');
+  }
+  await runBatch(call, keys.length, async (index) => {
+    const op = { $case: 'get', value: { key: keys[index], options } } as const;
+    const how = fromClient(call, `keys[${index}]`);
+    const { status, result } = await operations.execute({ id: index, op, timeout: undefined }, how);
+    return { index, status, result: result?.value as BatchGetResponse['result'] };
+  });
+}
+
+/** `mutations`: the operations that may be in the batch. */
+export async function batchWrite(
+  request: BatchWriteRequest,
+  call: StreamingCall<BatchWriteResponse>,
+  operations: CarriedOperations,
+  mutations: OperationTable<MutationName>,
+  limits: Pick<LimitConfig, 'batchItemsMax' | 'batchBytesMax'>,
+): Promise<void> {
+  const { length } = request.mutations;
+  checkItems(length, limits.batchItemsMax, 'mutations');
+  if (call.requestBytes > limits.batchBytesMax) {
+    throw tooLarge('mutations', call.requestBytes, limits.batchBytesMax);
+  }
+  requestIdOf(request.options?.requestId, 'options.request_id');
+  await runBatch(call, length, async (index) => {
+    const op = mutationOf(request, index);
+    if (op === undefined) {
+      const { failure } = invalid(`mutations[${index}].op`, `is required: ${oneOf(mutations)}`);
+      const { isRetry } = call;
+      const attempt = { kind: 'write', hasRequestId: false, isRetry } as const;
+      return { index, status: operations.refuse('BatchWrite', attempt, failure), result: undefined };
+    }
+    const how = fromClient(call, `mutations[${index}].${op.$case}.`);
+    const { status, result } = await operations.execute({ id: index, op, timeout: undefined }, how);
+    return { index, status, result: result as BatchWriteResponse['result'] };
+  });
+}
+
+function checkItems(count: number, max: number, field: string): void {
+  if (count === 0) throw invalid(field, `is empty; give 1 to ${grouped(max)} items`);
+  if (count > max) throw tooLarge(field, count, max, 'items');
+}
+
+/** The most items of one batch that are processed at once. */
+const concurrencyMax = 64;
+/**
+ * A batch begins with this many items, and each answer allows one more. Before the first answers nobody knows how large they are.
+ */
+const concurrencyFirst = 16;
+
+/**
+ * Runs `item` for every index below `count` and sends each answer as soon as it is there. Waits while the client reads slowly, and
+ * starts nothing more once the client is gone.
+ */
+function runBatch<Answer>(
+  call: StreamingCall<Answer>,
+  count: number,
+  item: (index: number) => Promise<Answer>,
+): Promise<void> {
+  return new Promise((resolve, reject) => {
+    let next = 0;
+    let running = 0;
+    let concurrency = concurrencyFirst;
+    let blocked = false;
+    const advance = (): void => {
+      while (next < count && !call.cancelled && !blocked && running < concurrency) {
+        // One item is always processed, however full the node is.
+        if (running > 0 && !call.hasRoomFor(running)) break;
+        running++;
+        item(next++).then(finished).catch(reject);
+      }
+      if (running === 0 && !blocked && (next === count || call.cancelled)) resolve();
+    };
+    const finished = (answer: Answer): void => {
+      running--;
+      if (concurrency < concurrencyMax) concurrency++;
+      const room = call.send(answer);
+      if (room !== undefined && !blocked) {
+        blocked = true;
+        room.then(() => {
+          blocked = false;
+          advance();
+        }, reject);
+      }
+      advance();
+    };
+    advance();
+  });
+}
+
+/**
+ * The request id of an item in a batch: the batch's id with the item's index (32 bits, most significant byte first) XORed into the
+ * last four bytes. This may never change, because clients derive the same id to ask for the outcome of one item.
+ */
+export function itemRequestId(batchId: Uint8Array, index: number): Uint8Array {
+  const id = new Uint8Array(batchId);
+  const at = requestIdBytes - 4;
+  for (let i = 0; i < 4; i++) id[at + i] = (id[at + i] as number) ^ ((index >>> (24 - 8 * i)) & 0xff);
+  return id;
+}
+
+/** A mutation with the options of its batch where it has none of its own. */
+function mutationOf(batch: BatchWriteRequest, index: number): Mutation['op'] {
+  const op = (batch.mutations[index] as Mutation).op;
+  if (op === undefined || batch.options === undefined) return op;
+  const options = itemOptions(op.value.options, batch.options, index);
+  return { $case: op.$case, value: { ...op.value, options } } as Mutation['op'];
+}
+
+function itemOptions(own: WriteOptions | undefined, batch: WriteOptions, index: number): WriteOptions {
+  // A client that sends a batch again sends all of its items again.
+  const options = own === undefined ? batch : { ...own, retry: own.retry ?? batch.retry };
+  if (batch.requestId.length === 0 || (own !== undefined && own.requestId.length > 0)) return options;
+  return { ...options, requestId: itemRequestId(batch.requestId, index) };
+}

@@ -1,0 +1,37 @@
+/** Delete: removes what a key holds. */
+
+import { invalid } from '../../core/coordinator/failure.ts';
+import { requireNoCondition } from '../linearizable/linearizable-options.ts';
+import { deleteLinearizable } from '../linearizable/linearizable-writes.ts';
+import type { ClientOperation } from './operation.ts';
+import { causalityOf, requestIdOf } from './request-options.ts';
+import { writeAnswer } from './write-response.ts';
+
+export const deletion: ClientOperation<'delete'> = {
+  name: 'delete',
+  kind: 'write',
+  verb: 'delete',
+  async carryOut(request, run) {
+    const { node } = run;
+    const { options } = request;
+    const key = run.key(request.key);
+    if (key.bucket.conflictPolicy === 'linearizable') return await deleteLinearizable(request, key, run);
+    requireNoCondition(request);
+    const { keepsLater } = request;
+    if (
+      keepsLater === true &&
+      (request.causality?.$case !== 'context' || request.causality.value.length === 0)
+    )
+      throw invalid('keeps_later', 'needs a context: that of an answer about this key');
+    const intent = {
+      value: undefined,
+      causality: causalityOf(request.causality, key.bucket, key.recordKey, node.tokens),
+      expiry: { kind: 'never' },
+      requestId: requestIdOf(options?.requestId, 'options.request_id'),
+      ...(keepsLater === true && { keepsLater }),
+    } as const;
+    const result = await node.coordination.write(run.write(key, intent, options));
+    if (result.kind === 'forwarded') return run.forwarded(result);
+    return writeAnswer(result, key.recordKey, node);
+  },
+};

@@ -1,0 +1,93 @@
+/**
+ * Operations without a call of their own: items of a batch, operations of a pipeline, and operations that another node passes on.
+ * Each can fail alone, so failures are results and not rejections.
+ */
+
+import { type Attempt, itemStatusOf, reasonText } from '../../grpc-server/status.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
+import { type Failure, invalid } from '../../core/coordinator/failure.ts';
+import { NotLeadingError } from '../../core/linearizable/not-leading.ts';
+import type { Operation, OperationResult } from '../../gen/kindred/v1/kv.ts';
+import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
+import {
+  type Circumstances,
+  type ClientOperation,
+  hasRequestId,
+  isOutcomeUnknown,
+  type OperationDependencies,
+  OperationRun,
+  type OperationTable,
+} from './operation.ts';
+
+type CarriedOperation = NonNullable<Operation['op']>;
+export type CarriedName = CarriedOperation['$case'];
+
+export class CarriedOperations {
+  readonly #operations: OperationTable<CarriedName>;
+  readonly #node: OperationDependencies;
+
+  constructor(operations: OperationTable<CarriedName>, node: OperationDependencies) {
+    this.#operations = operations;
+    this.#node = node;
+  }
+
+  /**
+   * Carries out one operation. Rejects only with NotLeadingError, and only if another node takes this one for the leader of a
+   * key.
+   */
+  async execute({ id, op }: Operation, how: Circumstances): Promise<OperationResult> {
+    if (op === undefined) {
+      const { failure } = invalid('op', `is required: ${oneOf(this.#operations)}`);
+      const status = this.refuse('Pipeline', { kind: 'read', hasRequestId: false, isRetry: false }, failure);
+      return { id, status, result: undefined };
+    }
+    // The compiler does not see that the operation and the request have the same name.
+    const operation = this.#operations[op.$case] as ClientOperation<CarriedName>;
+    const run = new OperationRun(operation, op.value, how, this.#node);
+    try {
+      run.checkRights();
+      if (run.needsGroups) await run.openGroups();
+      const value = await operation.carryOut(op.value, run);
+      run.answered(value);
+      return { id, status: undefined, result: { $case: op.$case, value } as OperationResult['result'] };
+    } catch (error) {
+      if (error instanceof NotLeadingError) throw error;
+      return { id, status: run.failed(error), result: undefined };
+    }
+  }
+
+  /** Whether the answer may be as large as what the key holds. */
+  isRead(op: Operation['op']): boolean {
+    return op !== undefined && this.#operations[op.$case].kind === 'read';
+  }
+
+  /** The status of an operation that is refused before it begins. It is counted under the RPC that carried the operation. */
+  refuseOperation(method: string, op: Operation['op'], isRetry: boolean, failure: Failure): ItemStatus {
+    const isWrite = op !== undefined && !this.isRead(op);
+    const kind = isWrite ? 'write' : 'read';
+    return this.refuse(method, { kind, hasRequestId: isWrite && hasRequestId(op.value), isRetry }, failure);
+  }
+
+  /** Likewise for anything else that is refused before it begins. */
+  refuse(
+    method: string,
+    attempt: Pick<Attempt, 'kind' | 'hasRequestId' | 'isRetry' | 'endsOthers'>,
+    failure: Failure,
+  ): ItemStatus {
+    const { layoutVersion, metrics } = this.#node;
+    const item = itemStatusOf(failure, {
+      ...attempt,
+      layoutVersion: layoutVersion(),
+      encodeContext: undefined,
+    });
+    metrics.requestEnded(method, '', '', codeText(item.code), reasonText(item.detail?.reason ?? 0), 0);
+    if (isOutcomeUnknown(item)) metrics.writeOutcomeUnknown.add();
+    return item;
+  }
+}
+
+/** The names of a table in a sentence: `get, put, delete or touch`. */
+export function oneOf(operations: object): string {
+  const names = Object.keys(operations);
+  return `${names.slice(0, -1).join(', ')} or ${names.at(-1)}`;
+}

@@ -1,0 +1,73 @@
+/** Get: reads a key. */
+
+import type { ReadReport, ReadResult } from '../../coordinator/operation.ts';
+import type { ContextTokens } from '../../core/causality/record-codec.ts';
+import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
+import { ConflictMode as WireConflictMode } from '../../gen/kindred/v1/types.ts';
+import { getLinearizable } from '../linearizable/linearizable-reads.ts';
+import type { ClientOperation } from './operation.ts';
+import { type ConflictMode, getResponseOf, type ReadView } from './read-response.ts';
+import { achievedMessage, unknownChoice } from './request-options.ts';
+
+export const get: ClientOperation<'get'> = {
+  name: 'get',
+  kind: 'read',
+  verb: 'read',
+  async carryOut({ key, options }, run) {
+    const { env, coordination, tokens, metrics } = run.node;
+    const named = run.key(key);
+    if (named.bucket.conflictPolicy === 'linearizable') return await getLinearizable(named, options, run);
+    const read = run.read(named, options);
+    const view = {
+      recordKey: read.recordKey,
+      nowMicros: env.clock.wallMicros(),
+      onConflict: conflictModeOf(options?.onConflict ?? 0),
+      omitData: options?.omitData ?? false,
+    };
+    const result = await coordination.read(read);
+    const answer = answerOf(result, view, tokens);
+    metrics.siblingsPerRead.observe(answer.versions.length);
+    return answer;
+  },
+};
+
+let lastResult: ReadResult | undefined;
+let lastView: ReadView | undefined;
+let lastAnswer: GetResponse | undefined;
+
+/** Remembers the last answer: reads of a hot key share one result, and are answered one after the other. */
+function answerOf(result: ReadResult, view: ReadView, tokens: ContextTokens): GetResponse {
+  const isKnown =
+    result === lastResult && view.onConflict === lastView?.onConflict && view.omitData === lastView.omitData;
+  if (isKnown && lastAnswer !== undefined) return lastAnswer;
+  lastAnswer = getResponseOf(result.record, readReportMessage(result.report), view, tokens);
+  lastResult = result;
+  lastView = view;
+  return lastAnswer;
+}
+
+export function conflictModeOf(wire: WireConflictMode): ConflictMode {
+  switch (wire) {
+    case WireConflictMode.CONFLICT_MODE_UNSPECIFIED:
+    case WireConflictMode.CONFLICT_MODE_RETURN_ALL:
+      return 'return-all';
+    case WireConflictMode.CONFLICT_MODE_PICK_LATEST:
+      return 'pick-latest';
+    case WireConflictMode.CONFLICT_MODE_FAIL:
+      return 'fail';
+    default:
+      throw unknownChoice('options.on_conflict', 'conflict mode');
+  }
+}
+
+function readReportMessage(report: ReadReport): GetResponse['report'] {
+  return {
+    achieved: achievedMessage(report.achieved),
+    replicasAsked: report.asked,
+    replicasAnswered: report.answered,
+    replicasAgreed: report.agreed,
+    repairStarted: report.repairStarted,
+    coordinator: report.coordinator,
+    topologyEpoch: report.layoutVersion,
+  };
+}

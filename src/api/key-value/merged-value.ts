@@ -1,0 +1,94 @@
+/** Values that merge by themselves, in the form that clients see. */
+
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { timestampOf } from '../../grpc-server/protobuf-time.ts';
+import { type FieldValue, type Path, valuesOf } from '../../core/crdt/fields.ts';
+import { isLiveState, type TypedState } from '../../core/crdt/typed-state.ts';
+import type { UpdateResponse } from '../../gen/kindred/v1/kv.ts';
+import { MergedValue, Value, type Version } from '../../gen/kindred/v1/types.ts';
+
+/** The value of a key that has this state and has not expired. */
+export function mergedValueOf(state: TypedState): MergedValue {
+  const root = emptyValue();
+  for (const field of valuesOf(state.fields)) setField(fieldAt(root, field.path), field);
+  return root;
+}
+
+/** The same as one of the versions of a key. */
+export function mergedVersion(state: TypedState, omitData: boolean): Version {
+  const { changedAt, expiry } = state;
+  return {
+    body: { $case: 'merged', value: omitData ? emptyValue() : mergedValueOf(state) },
+    dot: undefined,
+    clock: undefined,
+    writtenAt: timestampOf(changedAt),
+    expireTime: expiry.expiresAt === undefined ? undefined : timestampOf(expiry.expiresAt),
+  };
+}
+
+/** Larger values are left out of the answer to an update. */
+const answeredBytesMax = 64 * 1024;
+
+/** `undefined`: the value is too large. If an update has removed all of it, the value is empty. */
+export function answeredValue(state: TypedState | undefined, nowMicros: number): UpdateResponse['value'] {
+  if (state === undefined || !isLiveState(state, nowMicros)) return MergedValue.fromPartial({});
+  const value = mergedValueOf(state);
+  // Nearly always the estimate is enough, and nothing has to be encoded.
+  const isSmall = weightOfValue(value) < answeredBytesMax / 4;
+  return isSmall || encodeMessage(MergedValue, value).length <= answeredBytesMax ? value : undefined;
+}
+
+/** About how many bytes a value has on the wire. */
+export function weightOfValue({ fields, assign, set, onceSet }: MergedValue): number {
+  let bytes = numbersBytes + (assign?.data.length ?? 0);
+  for (const name in assign?.metadata) bytes += name.length + (assign.metadata[name] as string).length;
+  for (const members of [set?.members, onceSet?.members]) {
+    for (const member of members ?? []) bytes += 2 + member.length;
+  }
+  for (const name in fields) bytes += name.length + weightOfValue(fields[name] as MergedValue);
+  return bytes;
+}
+
+/** The bytes for the numbers of a value and the lengths of its parts. */
+const numbersBytes = 32;
+const text = new TextDecoder();
+
+function emptyValue(): MergedValue {
+  return {
+    // Without a prototype any name can be a field, even `__proto__`.
+    fields: Object.create(null) as MergedValue['fields'],
+    assign: undefined,
+    set: undefined,
+    onceSet: undefined,
+  };
+}
+
+function fieldAt(root: MergedValue, path: Path): MergedValue {
+  let value = root;
+  for (const bytes of path) {
+    const name = text.decode(bytes);
+    value.fields[name] ??= emptyValue();
+    value = value.fields[name];
+  }
+  return value;
+}
+
+function setField(to: MergedValue, field: FieldValue): void {
+  switch (field.type) {
+    case 'count':
+    case 'countUp':
+    case 'atLeast':
+    case 'atMost':
+      to[field.type] = String(field.value);
+      return;
+    case 'flag':
+      to.flag = field.value;
+      return;
+    case 'assign':
+      to.assign = Value.decode(field.value);
+      return;
+    case 'set':
+    case 'onceSet':
+      to[field.type] = { members: [...field.value] };
+  }
+}

@@ -1,0 +1,25 @@
+import { expect, test } from 'vitest';
+import { testBucket } from '../../../test/support/grpc/client-port.ts';
+import { OperationError } from '../../core/coordinator/failure.ts';
+import { expiryOf, levelMessage, levelOf, strengthText } from './request-options.ts';
+
+test('every level has one number and one name', () => {
+  for (let wire = 1; wire <= 9; wire++) {
+    const level = levelOf(wire, 'f');
+    expect(level === undefined ? 0 : levelMessage(level)).toBe(wire);
+  }
+  expect(levelOf(0, 'f')).toBeUndefined();
+  expect(() => levelOf(-1, 'f')).toThrow(OperationError);
+  expect(strengthText({ kind: 'level', level: 'each-quorum' })).toBe('EACH_QUORUM');
+});
+
+test('a span becomes a time once, and the default of the bucket applies', () => {
+  const nowMicros = 1_000_000_000;
+  const ttl = { $case: 'ttl', value: { seconds: 2, nanos: 500 } } as const;
+  expect(expiryOf(ttl, testBucket, nowMicros)).toEqual({ kind: 'at', micros: nowMicros + 2_000_001 });
+  expect(expiryOf(undefined, testBucket, nowMicros)).toEqual({ kind: 'never' });
+  expect(expiryOf(undefined, { ...testBucket, ttlMs: 5 }, nowMicros)).toEqual({
+    kind: 'at',
+    micros: nowMicros + 5000,
+  });
+});

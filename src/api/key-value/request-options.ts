@@ -1,0 +1,303 @@
+/**
+ * The options of a request, translated for the store: levels, durability, hand-off, what a write supersedes, when a value
+ * expires, and the request id. The bucket supplies what a request leaves out. Functions named `...Message` translate options back
+ * into messages.
+ *
+ * Functions that read a request throw OperationError, which names the field.
+ */
+
+import { microsOfDuration, microsOfTimestamp } from '../../grpc-server/protobuf-time.ts';
+import type { Causality, Expiry } from '../../core/causality/coordinated-write.ts';
+import type { CausalContext } from '../../core/causality/record.ts';
+import type { ContextTokens } from '../../core/causality/record-codec.ts';
+import {
+  answersNeeded,
+  type ConsistencyLevel,
+  type Strength,
+} from '../../core/coordinator/consistency-level.ts';
+import { grouped, invalid, type OperationError } from '../../core/coordinator/failure.ts';
+import type { BlindWrite, Bucket, Durability, Handoff } from '../../core/layout/bucket.ts';
+import type { Duration } from '../../gen/google/protobuf/duration.ts';
+import type { Timestamp } from '../../gen/google/protobuf/timestamp.ts';
+import {
+  BlindWrite as WireBlindWrite,
+  Durability as WireDurability,
+  Handoff as WireHandoff,
+  ConsistencyLevel as WireLevel,
+} from '../../gen/kindred/v1/types.ts';
+
+// ---- levels --------------------------------------------------------------------------------
+
+const levels: readonly (ConsistencyLevel | undefined)[] = [
+  undefined,
+  'any',
+  'one',
+  'two',
+  'three',
+  'quorum',
+  'all',
+  'local-one',
+  'local-quorum',
+  'each-quorum',
+  'linearizable',
+];
+
+/** `undefined` for UNSPECIFIED. */
+export function levelOf(wire: number, field: string): ConsistencyLevel | undefined {
+  if (wire === 0) return undefined;
+  const level = levels[wire];
+  if (level === undefined) throw unknownChoice(field, 'consistency level');
+  return level;
+}
+
+export function levelMessage(level: ConsistencyLevel): WireLevel {
+  return levels.indexOf(level) as WireLevel;
+}
+
+/** UNSPECIFIED when the request named a number of replicas and not a level. */
+export function achievedMessage(strength: Strength): WireLevel {
+  return strength.kind === 'level' ? levelMessage(strength.level) : WireLevel.CONSISTENCY_LEVEL_UNSPECIFIED;
+}
+
+const levelTexts: Readonly<Record<ConsistencyLevel, string>> = {
+  any: 'ANY',
+  one: 'ONE',
+  two: 'TWO',
+  three: 'THREE',
+  quorum: 'QUORUM',
+  all: 'ALL',
+  'local-one': 'LOCAL_ONE',
+  'local-quorum': 'LOCAL_QUORUM',
+  'each-quorum': 'EACH_QUORUM',
+  linearizable: 'LINEARIZABLE',
+};
+
+/** `QUORUM`, or `2` for an explicit number. Used as the `level` label of metrics and logs. */
+export function strengthText(strength: Strength): string {
+  return strength.kind === 'level' ? levelTexts[strength.level] : String(strength.count);
+}
+
+type WireStrength =
+  | { readonly $case: 'consistency'; readonly value: WireLevel }
+  | { readonly $case: 'replicas'; readonly value: number }
+  | undefined;
+
+const strengthOfLevel: Readonly<Record<ConsistencyLevel, Strength>> = {
+  any: { kind: 'level', level: 'any' },
+  one: { kind: 'level', level: 'one' },
+  two: { kind: 'level', level: 'two' },
+  three: { kind: 'level', level: 'three' },
+  quorum: { kind: 'level', level: 'quorum' },
+  all: { kind: 'level', level: 'all' },
+  'local-one': { kind: 'level', level: 'local-one' },
+  'local-quorum': { kind: 'level', level: 'local-quorum' },
+  'each-quorum': { kind: 'level', level: 'each-quorum' },
+  linearizable: { kind: 'level', level: 'linearizable' },
+};
+
+/** How many replicas must answer. Refused when the bucket has too few. */
+export function strengthOf(wire: WireStrength, bucket: Bucket, operation: 'read' | 'write'): Strength {
+  let strength: Strength;
+  let field = 'options.consistency';
+  if (wire?.$case === 'replicas') {
+    field = 'options.replicas';
+    strength = { kind: 'replicas', count: wire.value };
+  } else {
+    const level = wire === undefined ? undefined : levelOf(wire.value, field);
+    strength = strengthOfLevel[level ?? (operation === 'read' ? bucket.readLevel : bucket.writeLevel)];
+  }
+  const requirement = answersNeeded(strength, bucket.replication, operation);
+  if (requirement.kind === 'invalid') throw invalid(field, requirement.problem);
+  return strength;
+}
+
+/** The most levels in `ReadOptions.fallback`: as many as there are. */
+const fallbackLevelsMax = 9;
+const noFallback: readonly ConsistencyLevel[] = [];
+
+/** The weaker levels that a read accepts. No level may need more replicas than the one before it. */
+export function fallbackOf(
+  wire: readonly WireLevel[],
+  strength: Strength,
+  bucket: Bucket,
+): readonly ConsistencyLevel[] {
+  if (wire.length === 0) return noFallback;
+  const field = 'options.fallback';
+  if (wire.length > fallbackLevelsMax) {
+    throw invalid(field, `has ${wire.length} levels; the limit is ${fallbackLevelsMax}`);
+  }
+  let before = answersOf(strength, bucket, field);
+  return wire.map((value, index) => {
+    const level = levelOf(value, field);
+    if (level === undefined) throw invalid(field, `[${index}] is UNSPECIFIED: name a level`);
+    const answers = answersOf(strengthOfLevel[level], bucket, field);
+    if (answers > before) {
+      throw invalid(
+        field,
+        `[${index}] needs ${answers} replicas, more than the ${before} of the level before it: list weaker levels only`,
+      );
+    }
+    before = answers;
+    return level;
+  });
+}
+
+function answersOf(strength: Strength, bucket: Bucket, field: string): number {
+  const requirement = answersNeeded(strength, bucket.replication, 'read');
+  if (requirement.kind === 'invalid') throw invalid(field, requirement.problem);
+  return requirement.answers;
+}
+
+// ---- how a write is stored -----------------------------------------------------------------
+
+export function durabilityOf(wire: WireDurability, bucket: Bucket): Durability {
+  switch (wire) {
+    case WireDurability.DURABILITY_UNSPECIFIED:
+      return bucket.durability;
+    case WireDurability.DURABILITY_BUFFERED:
+      return 'buffered';
+    case WireDurability.DURABILITY_SYNC_ONE:
+      return 'sync-one';
+    case WireDurability.DURABILITY_SYNC_QUORUM:
+      return 'sync-quorum';
+    default:
+      throw unknownChoice('options.durability', 'durability');
+  }
+}
+
+export function durabilityMessage(durability: Durability): WireDurability {
+  switch (durability) {
+    case 'buffered':
+      return WireDurability.DURABILITY_BUFFERED;
+    case 'sync-one':
+      return WireDurability.DURABILITY_SYNC_ONE;
+    case 'sync-quorum':
+      return WireDurability.DURABILITY_SYNC_QUORUM;
+  }
+}
+
+export function handoffOf(wire: WireHandoff, bucket: Bucket): Handoff {
+  switch (wire) {
+    case WireHandoff.HANDOFF_UNSPECIFIED:
+      return bucket.handoff;
+    case WireHandoff.HANDOFF_STRICT:
+      return 'strict';
+    case WireHandoff.HANDOFF_SLOPPY:
+      return 'sloppy';
+    default:
+      throw unknownChoice('options.handoff', 'hand-off');
+  }
+}
+
+export function handoffMessage(handoff: Handoff): WireHandoff {
+  return handoff === 'sloppy' ? WireHandoff.HANDOFF_SLOPPY : WireHandoff.HANDOFF_STRICT;
+}
+
+// ---- what a write supersedes ---------------------------------------------------------------
+
+type WireCausality =
+  | { readonly $case: 'context'; readonly value: Uint8Array }
+  | { readonly $case: 'blind'; readonly value: WireBlindWrite }
+  | undefined;
+
+/** What a put or a delete supersedes. An empty context counts as none. */
+export function causalityOf(
+  wire: WireCausality,
+  bucket: Bucket,
+  recordKey: Uint8Array,
+  tokens: ContextTokens,
+): Causality {
+  if (wire?.$case === 'context') {
+    const context: CausalContext | undefined = tokens.decode(wire.value, recordKey, 'context');
+    if (context !== undefined) return { kind: 'context', context, exact: false };
+  }
+  const mode = wire?.$case === 'blind' ? blindWriteOf(wire.value, bucket) : bucket.blindWrite;
+  return { kind: 'blind', mode };
+}
+
+function blindWriteOf(wire: WireBlindWrite, bucket: Bucket): BlindWrite {
+  switch (wire) {
+    case WireBlindWrite.BLIND_WRITE_UNSPECIFIED:
+      return bucket.blindWrite;
+    case WireBlindWrite.BLIND_WRITE_OVERWRITE:
+      return 'overwrite';
+    case WireBlindWrite.BLIND_WRITE_ADD_SIBLING:
+      return 'add-sibling';
+    case WireBlindWrite.BLIND_WRITE_REJECT:
+      return 'reject';
+    default:
+      throw unknownChoice('blind', 'blind write');
+  }
+}
+
+export function blindWriteMessage(mode: BlindWrite): WireBlindWrite {
+  switch (mode) {
+    case 'overwrite':
+      return WireBlindWrite.BLIND_WRITE_OVERWRITE;
+    case 'add-sibling':
+      return WireBlindWrite.BLIND_WRITE_ADD_SIBLING;
+    case 'reject':
+      return WireBlindWrite.BLIND_WRITE_REJECT;
+  }
+}
+
+// ---- when a value expires ------------------------------------------------------------------
+
+/** The longest lifetime of a value that expires: 100 years of 365.25 days, in microseconds. */
+export const ttlMicrosMax: number = 100 * 365.25 * 86_400 * 1_000_000;
+
+export type WireExpiry =
+  | { readonly $case: 'ttl'; readonly value: Duration }
+  | { readonly $case: 'expireTime'; readonly value: Timestamp }
+  | { readonly $case: 'keepExpiry' | 'never'; readonly value: boolean }
+  | undefined;
+
+/** When the value expires. A span is counted from `nowMicros`, once, so that all replicas store the same time. */
+export function expiryOf(wire: WireExpiry, bucket: Bucket, nowMicros: number): Expiry {
+  if (wire === undefined) {
+    if (bucket.ttlMs === undefined) return { kind: 'never' };
+    return { kind: 'at', micros: nowMicros + bucket.ttlMs * 1000 };
+  }
+  switch (wire.$case) {
+    case 'ttl': {
+      const micros = microsOfDuration(wire.value, 'ttl');
+      if (!(micros > 0)) throw invalid('ttl', 'must be more than zero');
+      if (micros > ttlMicrosMax) throw invalid('ttl', 'is more than 100 years; leave it out for "never"');
+      return { kind: 'at', micros: nowMicros + micros };
+    }
+    case 'expireTime': {
+      const micros = microsOfTimestamp(wire.value, 'expire_time');
+      if (!(micros >= 0)) throw invalid('expire_time', 'lies before 1970');
+      if (micros > nowMicros + ttlMicrosMax) {
+        throw invalid('expire_time', 'lies more than 100 years ahead; leave it out for "never"');
+      }
+      return { kind: 'at', micros };
+    }
+    case 'keepExpiry':
+      if (!wire.value) throw invalid('keep_expiry', 'must be true when set; leave it out instead');
+      return { kind: 'keep' };
+    case 'never':
+      if (!wire.value) throw invalid('never', 'must be true when set; leave it out instead');
+      return { kind: 'never' };
+  }
+}
+
+// ---- request ids ---------------------------------------------------------------------------
+
+/** The exact length of a request id, in bytes. */
+export const requestIdBytes = 16;
+
+/** The id to store with a write. An empty one gives `undefined`. */
+export function requestIdOf(id: Uint8Array | undefined, field: string): Uint8Array | undefined {
+  if (id === undefined || id.length === 0) return undefined;
+  if (id.length !== requestIdBytes) {
+    throw invalid(field, `has ${grouped(id.length)} bytes; it must have exactly ${requestIdBytes}`);
+  }
+  // A copy, because the request's bytes are a view of a whole frame. Not `slice`: a Buffer's is another view.
+  return new Uint8Array(id);
+}
+
+/** A value of an enum that is not in this server's proto files. */
+export function unknownChoice(field: string, what: string): OperationError {
+  return invalid(field, `is no ${what} that this server knows: see the proto file`);
+}

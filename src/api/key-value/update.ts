@@ -1,0 +1,93 @@
+/** Update: changes a value that merges by itself. */
+
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import type { UpdateIntent } from '../../core/causality/coordinated-update.ts';
+import { crc32 } from '../../env/crc32.ts';
+import { type Change, Operation, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
+import { updateLinearizable } from '../linearizable/linearizable-update.ts';
+import { answeredValue } from './merged-value.ts';
+import type { ClientOperation } from './operation.ts';
+import { expiryOf, requestIdOf } from './request-options.ts';
+import { changesOf, linearizableChangesOf } from './update-changes.ts';
+import { writeReportMessage } from './write-response.ts';
+
+/** The response shows the value that the update produced, even if that value expired while the replicas were storing it. */
+const beforeAnyExpiry = 0;
+
+export const update: ClientOperation<'update'> = {
+  name: 'update',
+  kind: 'write',
+  verb: 'write',
+  async carryOut(request, run) {
+    const { node } = run;
+    const { options } = request;
+    const key = run.key(request.key);
+    const { bucket, recordKey } = key;
+    const ttl = request.ttl && ({ $case: 'ttl', value: request.ttl } as const);
+    const expiry = expiryOf(ttl, bucket, node.env.clock.wallMicros());
+    const isRetry = options?.retry === true || run.how.isRetry;
+    const requestId = requestIdOf(options?.requestId, 'options.request_id');
+    if (bucket.conflictPolicy === 'linearizable') {
+      const changes = linearizableChangesOf(request.changes, bucket, node.limits);
+      const asked = { changes, ttl, fingerprint: fingerprintOf(request) };
+      const answer = await updateLinearizable(request, asked, key, run);
+      return run.mayRead ? answer : { ...answer, value: undefined };
+    }
+    const intent: UpdateIntent = {
+      changes: changesOf(request.changes, bucket, node.limits),
+      context: node.tokens.decode(request.context, recordKey, 'context'),
+      expiresAt: expiry.kind === 'at' ? expiry.micros : undefined,
+      setsExpiry: false,
+      requestId,
+      fingerprint: requestId === undefined ? 0 : fingerprintOf(request),
+      isRetry: isRetry && requestId !== undefined,
+    };
+    const write = run.write(key, intent, options);
+    await node.openDataTypes(run.how.deadlineMs);
+    const result = await node.coordination.write({
+      ...write,
+      // Otherwise the other node would not know that a gRPC library has repeated the call.
+      encodeForwarded: () =>
+        isRetry && options !== undefined
+          ? encodedForwarded({ ...request, options: { ...options, retry: true } })
+          : write.encodeForwarded(),
+    });
+    if (result.kind === 'forwarded') {
+      const answer = run.forwarded(result);
+      return run.mayRead ? answer : { ...answer, value: undefined };
+    }
+    if (result.report.replayed) node.metrics.replayedWrites.add();
+    return {
+      value: run.mayRead ? answeredValue(result.state, beforeAnyExpiry) : undefined,
+      context: node.tokens.encode(result.context, recordKey),
+      report: writeReportMessage(result.report),
+      dot: result.dot,
+    };
+  },
+};
+
+/** A retry must ask for the same changes. */
+function fingerprintOf({ changes }: UpdateRequest): number {
+  const body = {
+    key: undefined,
+    changes: changes.map(withSortedMetadata),
+    context: noBytes,
+    ttl: undefined,
+    options: undefined,
+  };
+  return crc32(encodeMessage(UpdateRequest, body));
+}
+
+/** The metadata of a value has no order, and some clients send it in another one each time. */
+function withSortedMetadata({ path, change }: Change): Change {
+  if (change?.$case !== 'assign') return { path, change };
+  const entries = Object.entries(change.value.metadata).sort(([a], [b]) => (a < b ? -1 : 1));
+  const value = { ...change.value, metadata: Object.fromEntries(entries) };
+  return { path, change: { $case: 'assign', value } };
+}
+
+function encodedForwarded(value: UpdateRequest): Uint8Array {
+  return encodeMessage(Operation, { id: 0, op: { $case: 'update', value }, timeout: undefined });
+}
+
+const noBytes = new Uint8Array(0);

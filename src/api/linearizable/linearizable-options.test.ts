@@ -1,0 +1,125 @@
+/** What requests for linearizable keys may not choose, and conditions anywhere else. */
+
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import {
+  type ClientPort,
+  type Clients,
+  clientsOf,
+  failureOf,
+  startClientPort,
+  testBucket,
+} from '../../../test/support/grpc/client-port.ts';
+import { reasonText } from '../../grpc-server/status.ts';
+import type { CallerRights } from '../../core/access/caller-rights.ts';
+import { nodeId } from '../../core/identity.ts';
+import { absentSince } from '../../core/linearizable/linearizable-record.ts';
+import type { KeyRequest } from '../../core/linearizable/key-request.ts';
+import { BlindWrite, ConsistencyLevel, Durability, Handoff } from '../../gen/kindred/v1/types.ts';
+
+const asked: KeyRequest[] = [];
+let mayRead = true;
+const denied = { kind: 'permission-denied', identity: 'writer', permission: 'read:agreed' } as const;
+const rights: CallerRights = {
+  objection: () => undefined,
+  refusal: (verb) => (verb === 'read' && !mayRead ? denied : undefined),
+  allows: (verb) => verb !== 'read' || mayRead,
+  begin: () => undefined,
+  isCounted: false,
+  moved: () => {},
+  keepsAdministering: () => true,
+  describe: () => ({ identity: 'writer', roles: [], mode: 'enforce', problem: '' }),
+};
+let port: ClientPort;
+let clients: Clients;
+
+beforeAll(async () => {
+  port = await startClientPort({
+    access: { verify: () => undefined, rightsOf: () => rights },
+    buckets: [{ ...testBucket, name: 'agreed', valueBytesMax: 10, conflictPolicy: 'linearizable' }],
+    keyOperations: {
+      carryOut: async ({ request }) => {
+        asked.push(request);
+        const report = { acked: 1, coordinator: nodeId('n1'), layoutVersion: 1 };
+        return { kind: 'unchanged', state: absentSince(7), report };
+      },
+    },
+  });
+  clients = clientsOf(port.address);
+});
+
+afterAll(async () => {
+  clients.channel.close();
+  await port.stop();
+});
+
+type Put = Parameters<Clients['keyValue']['put']>[0];
+
+const key = { bucket: 'agreed', key: Buffer.from('k') };
+const value = { data: Buffer.from('x') };
+const absent = { test: { $case: 'absent', value: true } } as const;
+const ofData = (length: number) => ({ test: { $case: 'data', value: Buffer.alloc(length) } }) as const;
+const blind = (mode: BlindWrite) => ({ $case: 'blind', value: mode }) as const;
+
+test.each<[string, Put, string, string?]>([
+  ['a condition elsewhere', { key: { key: key.key }, condition: absent }, 'condition'],
+  ['a condition without a test', { key, condition: {} }, 'condition'],
+  ['absent: false', { key, condition: { test: { $case: 'absent', value: false } } }, 'condition.absent'],
+  ['data longer than any value', { key, condition: ofData(11) }, 'condition.data', 'TOO_LARGE'],
+  [
+    'two conditions',
+    { key, condition: absent, causality: blind(BlindWrite.BLIND_WRITE_REJECT) },
+    'condition',
+  ],
+  ['siblings', { key, causality: blind(BlindWrite.BLIND_WRITE_ADD_SIBLING) }, 'blind'],
+  [
+    'another level',
+    {
+      key,
+      options: { strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ONE } },
+    },
+    'options.consistency',
+  ],
+  [
+    'a number of replicas',
+    { key, options: { strength: { $case: 'replicas', value: 1 } } },
+    'options.replicas',
+  ],
+  ['less durability', { key, options: { durability: Durability.DURABILITY_BUFFERED } }, 'options.durability'],
+  ['stand-ins', { key, options: { handoff: Handoff.HANDOFF_SLOPPY } }, 'options.handoff'],
+])('%s is refused, and the field is named', async (_, request, field, reason = 'INVALID_REQUEST') => {
+  const count = asked.length;
+  const failure = await failureOf((call) => clients.keyValue.put({ value, ...request }, call));
+  expect([failure.code, reasonText(failure.detail?.reason ?? 0), failure.detail?.field]).toEqual([
+    3,
+    reason,
+    field,
+  ]);
+  expect(asked).toHaveLength(count);
+});
+
+test('a false condition is an answer, with the revision of what is there', async () => {
+  const answer = await clients.keyValue.put({ key, value, condition: ofData(10), returnCurrent: true });
+  expect(answer).toMatchObject({ applied: false, revision: 7, current: { state: 3, revision: 7 } });
+});
+
+test('REJECT, too, is a condition, and an error when it is false', async () => {
+  const causality = blind(BlindWrite.BLIND_WRITE_REJECT);
+  const failure = await failureOf((call) => clients.keyValue.put({ key, value, causality }, call));
+  expect(asked.at(-1)?.condition).toEqual({ kind: 'absent' });
+  expect(reasonText(failure.detail?.reason ?? 0)).toBe('KEY_EXISTS');
+});
+
+test('who may write, but not read, is not told what the key holds', async () => {
+  mayRead = false;
+  onTestFinished(() => {
+    mayRead = true;
+  });
+  for (const request of [{ condition: ofData(1) }, { condition: absent, returnCurrent: true }]) {
+    const failure = await failureOf((call) => clients.keyValue.put({ key, value, ...request }, call));
+    expect(failure.details).toContain(denied.permission);
+    expect(await failureOf((call) => clients.keyValue.delete({ key, ...request }, call))).toMatchObject({
+      code: failure.code,
+    });
+  }
+  expect(await clients.keyValue.put({ key, value, condition: absent })).toMatchObject({ applied: false });
+});

@@ -1,0 +1,190 @@
+/** Options of requests for linearizable keys, translated for core/linearizable. Functions throw OperationError. */
+
+import { equalBytes } from '../../core/bytes.ts';
+import type { ContextTokens } from '../../core/causality/record-codec.ts';
+import { invalid, tooLarge } from '../../core/coordinator/failure.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import type { AgreedRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { RequestMark } from '../../core/linearizable/applied-requests.ts';
+import { decodeContent } from '../../core/linearizable/key-content.ts';
+import type { Condition } from '../../core/linearizable/key-request.ts';
+import { revisionOfContext } from '../../core/linearizable/revision-context.ts';
+import { crc32 } from '../../env/crc32.ts';
+import { digest64 } from '../../env/xxhash.ts';
+import type { Condition as WireCondition } from '../../gen/kindred/v1/kv.ts';
+import {
+  BlindWrite,
+  ConsistencyLevel,
+  Durability,
+  Handoff,
+  type ReadOptions,
+  Value,
+  type WriteOptions,
+} from '../../gen/kindred/v1/types.ts';
+import type { NamedKey } from '../key-value/named-key.ts';
+import { expiryOf, requestIdOf, type WireExpiry } from '../key-value/request-options.ts';
+
+/** Conditions are exact. Other buckets could only check one replica. */
+export function requireNoCondition({ condition }: { readonly condition?: WireCondition | undefined }): void {
+  if (condition === undefined) return;
+  throw invalid(
+    'condition',
+    'is for buckets with conflict_policy linearizable: create one, or use a context',
+  );
+}
+
+export function checkReadOptions(
+  options: ReadOptions | undefined,
+  recordKey: Uint8Array,
+  tokens: ContextTokens,
+): void {
+  if (options === undefined) return;
+  checkStrength(options.strength);
+  if (options.fallback.length > 0)
+    throw invalid('options.fallback', 'must be empty: a linearizable bucket has no weaker level');
+  // Every answer already includes everything that anybody was told before.
+  tokens.decode(options.minContext, recordKey, 'options.min_context');
+}
+
+function checkWriteOptions(options: WriteOptions | undefined): void {
+  if (options === undefined) return;
+  const { strength, durability, handoff } = options;
+  checkStrength(strength);
+  if (durability !== Durability.DURABILITY_UNSPECIFIED && durability !== Durability.DURABILITY_SYNC_QUORUM)
+    throw invalid('options.durability', 'must be SYNC_QUORUM in a linearizable bucket: leave it out');
+  if (handoff !== Handoff.HANDOFF_UNSPECIFIED && handoff !== Handoff.HANDOFF_STRICT)
+    throw invalid('options.handoff', 'must be STRICT in a linearizable bucket: leave it out');
+}
+
+/**
+ * Everything here needs a quorum anyway. Client libraries ask for a quorum when they read before an update, whatever the bucket.
+ */
+const levels: ReadonlySet<ConsistencyLevel> = new Set([
+  ConsistencyLevel.CONSISTENCY_LEVEL_UNSPECIFIED,
+  ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM,
+  ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE,
+]);
+
+function checkStrength(strength: ReadOptions['strength']): void {
+  if (strength === undefined || (strength.$case === 'consistency' && levels.has(strength.value))) return;
+  const field = strength.$case === 'replicas' ? 'options.replicas' : 'options.consistency';
+  throw invalid(field, 'must be LINEARIZABLE in a linearizable bucket: leave it out');
+}
+
+/** What a write asks for besides its change. */
+export interface WriteChoices {
+  readonly condition: Condition | undefined;
+  /** Where the condition comes from. This decides which error a client gets when the condition is false. */
+  readonly from: 'condition' | 'context' | 'reject' | undefined;
+  readonly mark: RequestMark | undefined;
+  readonly isRetry: boolean;
+}
+
+interface ConditionalWrite {
+  readonly condition?: WireCondition | undefined;
+  readonly causality:
+    | { readonly $case: 'context'; readonly value: Uint8Array }
+    | { readonly $case: 'blind'; readonly value: BlindWrite }
+    | undefined;
+  readonly options: WriteOptions | undefined;
+}
+
+/** `body`: a checksum of what is written. */
+export function writeChoices(
+  { condition, causality, options }: ConditionalWrite,
+  { bucket, recordKey }: NamedKey,
+  {
+    tokens,
+    isRetry,
+    body,
+  }: { readonly tokens: ContextTokens; readonly isRetry: boolean; readonly body: number },
+): WriteChoices {
+  checkWriteOptions(options);
+  const requestId = requestIdOf(options?.requestId, 'options.request_id');
+  const mark = requestId && { id: digest64(requestId), body };
+  const choose = (test: Condition | undefined, from: WriteChoices['from']): WriteChoices => ({
+    condition: test,
+    from,
+    mark,
+    isRetry: isRetry || options?.retry === true,
+  });
+  const context =
+    causality?.$case === 'context' ? tokens.decode(causality.value, recordKey, 'context') : undefined;
+  const blind = causality?.$case === 'blind' ? causality.value : BlindWrite.BLIND_WRITE_UNSPECIFIED;
+  if (blind === BlindWrite.BLIND_WRITE_ADD_SIBLING)
+    throw invalid('blind', 'is ADD_SIBLING, and a linearizable bucket has no siblings: choose another');
+  if (condition !== undefined) {
+    if (context !== undefined || blind === BlindWrite.BLIND_WRITE_REJECT)
+      throw invalid(
+        'condition',
+        'stands beside a context or a REJECT, which is a condition, too: leave one out',
+      );
+    return choose(conditionOf(condition, bucket.valueBytesMax), 'condition');
+  }
+  if (context !== undefined) {
+    const revision = revisionOfContext(context);
+    return choose({ kind: 'revision', revision }, 'context');
+  }
+  const isRejected =
+    blind === BlindWrite.BLIND_WRITE_REJECT ||
+    (blind === BlindWrite.BLIND_WRITE_UNSPECIFIED && bucket.blindWrite === 'reject');
+  return isRejected ? choose({ kind: 'absent' }, 'reject') : choose(undefined, undefined);
+}
+
+function conditionOf({ test }: WireCondition, valueBytesMax: number): Condition {
+  switch (test?.$case) {
+    case 'absent':
+    case 'present':
+      if (!test.value)
+        throw invalid(`condition.${test.$case}`, 'must be true when set: leave it out instead');
+      return { kind: test.$case };
+    case 'revision':
+      return { kind: 'revision', revision: test.value };
+    case 'data': {
+      const { value: data } = test;
+      if (data.length > valueBytesMax) throw tooLarge('condition.data', data.length, valueBytesMax);
+      return { kind: 'value', passes: (value) => hasData(value, data) };
+    }
+    case undefined:
+      throw invalid('condition', 'has no test: absent, present, revision or data');
+  }
+}
+
+function hasData(value: Uint8Array, data: Uint8Array): boolean {
+  const content = decodeContent(value);
+  return content.kind === 'plain' && equalBytes(Value.decode(content.value).data, data);
+}
+
+/**
+ * When a new value expires. `state` is what the value replaces. `nowMicros` must be the time of the write itself, because the wall
+ * clock may step while a request waits.
+ */
+export function expiresAt(
+  asked: WireExpiry,
+  bucket: Bucket,
+  state: AgreedRecord,
+  nowMicros: number,
+): number | undefined {
+  const expiry = expiryOf(asked, bucket, nowMicros);
+  switch (expiry.kind) {
+    case 'never':
+      return undefined;
+    case 'at':
+      return expiry.micros;
+    case 'keep':
+      return state.value === undefined ? undefined : state.expiresAt;
+  }
+}
+
+/** A checksum of the request, which tells a retry from another request with the same id. */
+export function bodySum(kind: 'put' | 'delete' | 'touch', value?: Uint8Array): number {
+  const start = kindSums[kind];
+  return value === undefined ? start : crc32(value, start);
+}
+
+/** The CRC of each kind's first letter. Stored sums are seeded with these, so they must not change. */
+const kindSums = {
+  put: crc32(Buffer.from('p')),
+  delete: crc32(Buffer.from('d')),
+  touch: crc32(Buffer.from('t')),
+} as const;

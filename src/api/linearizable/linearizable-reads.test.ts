@@ -1,0 +1,78 @@
+/** GetWriteOutcome on a node that does not lead a key which others write all the time. */
+
+import { expect, onTestFinished, test } from 'vitest';
+import { clientsOf, failureOf, startClientPort, testBucket } from '../../../test/support/grpc/client-port.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { nodeId } from '../../core/identity.ts';
+import { type AgreedRecord, absentSince } from '../../core/linearizable/linearizable-record.ts';
+import { withRequest } from '../../core/linearizable/applied-requests.ts';
+import { digest64 } from '../../env/xxhash.ts';
+import { GetResponse, OperationResult } from '../../gen/kindred/v1/kv.ts';
+import type { KeyOperation, KeyResult } from '../../linearizable/key-operation.ts';
+
+const key = { bucket: 'agreed', key: Buffer.from('k') };
+const requestId = Buffer.alloc(16, 1);
+
+async function clientOf(carryOut: (operation: KeyOperation) => KeyResult) {
+  const port = await startClientPort({
+    requestMs: 300,
+    buckets: [{ ...testBucket, name: 'agreed', conflictPolicy: 'linearizable' }],
+    keyOperations: { carryOut: async (operation) => carryOut(operation) },
+  });
+  const { keyValue, channel } = clientsOf(port.address);
+  onTestFinished(async () => {
+    channel.close();
+    await port.stop();
+  });
+  return keyValue;
+}
+
+/** The leader has read the key in this revision. */
+function ledRead(revision: number): KeyResult {
+  const value = { ...GetResponse.decode(new Uint8Array()), revision };
+  const answer = { id: 0, status: undefined, result: { $case: 'get', value } } as const;
+  return { kind: 'forwarded', result: encodeMessage(OperationResult, answer) };
+}
+
+/** An owner shows a newer record, in which the request was applied under this stamp. */
+function shown(stamp: number): KeyResult {
+  const mark = { id: digest64(requestId), body: 1 };
+  const { requests } = withRequest(new Uint8Array(), mark, stamp, 32);
+  const state: AgreedRecord = { ...absentSince(0), stamp: 90, revision: 90, requests };
+  return { kind: 'unchanged', state, report: { acked: 2, coordinator: nodeId('n1'), layoutVersion: 1 } };
+}
+
+test('a record as new as what the leader has read tells the outcome', async () => {
+  const asked: (number | undefined)[] = [];
+  const keyValue = await clientOf(({ seenRevision }) => {
+    asked.push(seenRevision);
+    return seenRevision === undefined ? ledRead(asked.length * 10) : shown(25);
+  });
+  expect(await keyValue.getWriteOutcome({ key, requestId })).toMatchObject({
+    outcome: 1,
+    dot: { counter: 25 },
+  });
+  // Revision 10 does not include the request, so the leader was asked once more.
+  expect(asked).toEqual([undefined, 10, undefined, 30]);
+});
+
+test('a touch, which keeps the revision, is certain when the owners agree', async () => {
+  const asked: (boolean | undefined)[] = [];
+  const keyValue = await clientOf(({ seenRevision, isRepaired }) => {
+    asked.push(isRepaired);
+    return seenRevision === undefined && isRepaired !== true ? ledRead(10) : shown(25);
+  });
+  expect(await keyValue.getWriteOutcome({ key, requestId })).toMatchObject({ outcome: 1 });
+  expect(asked).toEqual([false, false, true]);
+});
+
+test('the leader is not asked without a pause', async () => {
+  let asked = 0;
+  const keyValue = await clientOf(() => {
+    asked++;
+    return ledRead(1);
+  });
+  const failure = await failureOf((call) => keyValue.getWriteOutcome({ key, requestId }, call));
+  expect(failure.code).toBe(4);
+  expect(asked).toBeLessThan(100);
+});

@@ -1,0 +1,122 @@
+/** Get and GetWriteOutcome in linearizable buckets. */
+
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { StatusError } from '../../grpc-server/status.ts';
+import { emptyContext } from '../../core/causality/record.ts';
+import { OperationError } from '../../core/coordinator/failure.ts';
+import { splitRecordKey } from '../../core/layout/record-key.ts';
+import type { AgreedRecord } from '../../core/linearizable/linearizable-record.ts';
+import { findRequest } from '../../core/linearizable/applied-requests.ts';
+import { revisionUnder } from '../../core/linearizable/key-request.ts';
+import { contextOfRevision, dotOfRevision } from '../../core/linearizable/revision-context.ts';
+import { shownRecord } from '../../core/linearizable/shown-record.ts';
+import { digest64 } from '../../env/xxhash.ts';
+import {
+  type GetResponse,
+  type GetWriteOutcomeResponse,
+  GetWriteOutcomeResponse_Outcome,
+  Operation,
+  OperationResult,
+} from '../../gen/kindred/v1/kv.ts';
+import { ConsistencyLevel, type ReadOptions } from '../../gen/kindred/v1/types.ts';
+import type { KeyReport } from '../../linearizable/key-operation.ts';
+import { checkReadOptions } from './linearizable-options.ts';
+import type { NamedKey } from '../key-value/named-key.ts';
+import type { OperationDependencies, OperationRun } from '../key-value/operation.ts';
+import { getResponseOf } from '../key-value/read-response.ts';
+
+/** The pause before looking again for the outcome of a write while others write the key. */
+const pauseMs = 5;
+const reading = { condition: undefined, change: undefined, mark: undefined, isRetry: false };
+
+export async function getLinearizable(
+  key: NamedKey,
+  options: ReadOptions | undefined,
+  run: OperationRun<'get'>,
+): Promise<GetResponse> {
+  const { node } = run;
+  checkReadOptions(options, key.recordKey, node.tokens);
+  const result = await node.keyOperations.carryOut(run.keyOperation(key, reading));
+  if (result.kind === 'forwarded') return run.forwarded(result);
+  if (result.kind === 'written') throw new Error('assertion failed: a read writes nothing');
+  return stateAnswer(result.state, result.report, options?.omitData ?? false, key, node);
+}
+
+/** A state of a key as a read answers it. */
+export function stateAnswer(
+  state: AgreedRecord,
+  { acked, coordinator, layoutVersion }: KeyReport,
+  omitData: boolean,
+  { recordKey }: NamedKey,
+  { tokens }: Pick<OperationDependencies, 'tokens'>,
+): GetResponse {
+  const report = {
+    achieved: ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE,
+    replicasAsked: acked,
+    replicasAnswered: acked,
+    replicasAgreed: acked,
+    repairStarted: false,
+    coordinator,
+    topologyEpoch: layoutVersion,
+  };
+  // The leader has decided whether the value has expired. Judged by this node's clock, it might come back.
+  const view = { recordKey, nowMicros: 0, onConflict: 'return-all', omitData } as const;
+  return { ...getResponseOf(shownRecord(state), report, view, tokens), revision: state.revision };
+}
+
+export async function outcomeOfLinearizable(
+  key: NamedKey,
+  requestId: Uint8Array,
+  options: ReadOptions | undefined,
+  run: OperationRun<'getWriteOutcome'>,
+): Promise<GetWriteOutcomeResponse> {
+  const { tokens, keyOperations, env } = run.node;
+  const { recordKey } = key;
+  checkReadOptions(options, recordKey, tokens);
+  const get = {
+    key: splitRecordKey(recordKey),
+    options: undefined,
+  };
+  const op = { $case: 'get', value: get } as const;
+  const operation = {
+    ...run.keyOperation(key, reading),
+    // When the leader has read the key, its owners agree, and this node can read it, too.
+    encodeForwarded: () => encodeMessage(Operation, { id: 0, op, timeout: undefined }),
+  };
+  /** The answer of the leader. It does not say which requests were applied, so a record that is at least as new must. */
+  let led: GetResponse | undefined;
+  let isRepaired = false;
+  while (env.clock.monotonicMs() < operation.deadlineMs) {
+    const result = await keyOperations.carryOut({ ...operation, seenRevision: led?.revision, isRepaired });
+    isRepaired = false;
+    if (result.kind === 'unchanged') {
+      const { state } = result;
+      const found = findRequest(state.requests, { id: digest64(requestId) });
+      const isApplied = found.kind === 'applied';
+      // A majority may not hold that record yet. But what it had applied up to the leader's answer is certain.
+      if (led === undefined || !isApplied || found.stamp <= (led.revision ?? 0)) {
+        const context = state.revision === 0 ? emptyContext : contextOfRevision(state.revision);
+        return {
+          outcome: isApplied
+            ? GetWriteOutcomeResponse_Outcome.OUTCOME_APPLIED
+            : GetWriteOutcomeResponse_Outcome.OUTCOME_NOT_SEEN,
+          dot: isApplied ? dotOfRevision(revisionUnder(found.stamp, state)) : undefined,
+          context: led?.context ?? tokens.encode(context, recordKey),
+        };
+      }
+      led = undefined;
+      // A touch keeps the revision, so no answer of the leader shows it. But the owners can be made to agree on it.
+      isRepaired = true;
+    } else if (result.kind === 'forwarded') led = answerOfLeader(result.result);
+    await new Promise<void>((resolve) => env.timers.after(pauseMs, resolve));
+  }
+  throw new OperationError({ kind: 'expired', outcome: 'not-a-write' });
+}
+
+/** Throws StatusError when the read failed there. */
+function answerOfLeader(bytes: Uint8Array): GetResponse {
+  const { status, result } = OperationResult.decode(bytes);
+  if (status !== undefined && status.code !== 0) throw new StatusError(status);
+  if (result?.$case !== 'get') throw new Error(`a get was answered with ${result?.$case ?? 'nothing'}`);
+  return result.value;
+}

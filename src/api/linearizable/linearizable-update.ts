@@ -1,0 +1,140 @@
+/** Update in linearizable buckets: the leader applies the changes one after the other, so a counter is exact. */
+
+import { bytesInPlaceMax } from '../../core/causality/record-growth.ts';
+import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
+import type { AgreedRecord } from '../../core/linearizable/linearizable-record.ts';
+import { type ContentChange, encodeContent, updateContent } from '../../core/linearizable/key-content.ts';
+import type { ChangedValue, KeyRequest } from '../../core/linearizable/key-request.ts';
+import { contextOfRevision, dotOfRevision } from '../../core/linearizable/revision-context.ts';
+import type { TotalRefusal } from '../../core/linearizable/running-totals.ts';
+import { shownRecord } from '../../core/linearizable/shown-record.ts';
+import type { UpdateRequest, UpdateResponse } from '../../gen/kindred/v1/kv.ts';
+import { expiresAt, writeChoices } from './linearizable-options.ts';
+import { refusal, reportMessage, typeMismatch } from './linearizable-writes.ts';
+import { answeredValue } from '../key-value/merged-value.ts';
+import type { NamedKey } from '../key-value/named-key.ts';
+import type { OperationRun } from '../key-value/operation.ts';
+import type { WireExpiry } from '../key-value/request-options.ts';
+import { writerIdOf } from '../key-value/update-changes.ts';
+
+/** Why an update changes nothing. */
+type Refusal =
+  | TotalRefusal['kind']
+  | 'counted-before'
+  | 'type-mismatch'
+  | 'too-many-members'
+  | 'too-many-bytes'
+  | 'bucket-full';
+
+export async function updateLinearizable(
+  { context, options }: UpdateRequest,
+  asked: {
+    readonly changes: readonly ContentChange[];
+    readonly ttl: WireExpiry;
+    readonly fingerprint: number;
+  },
+  key: NamedKey,
+  run: OperationRun<'update'>,
+): Promise<UpdateResponse> {
+  const { node, how } = run;
+  const { tokens, metrics, membersMax, limits } = node;
+  const { changes } = asked;
+  const causality = { $case: 'context', value: context } as const;
+  const choices = writeChoices({ causality, options }, key, {
+    tokens,
+    isRetry: how.isRetry,
+    body: asked.fingerprint,
+  });
+  const condition = choices.from === 'context' ? choices.condition : undefined;
+  let refused: Refusal | undefined;
+  let made: AgreedRecord | undefined;
+  const change = (state: AgreedRecord, stamp: number, nowMicros: number): ChangedValue | undefined => {
+    const updated = updateContent(state, changes, membersMax, stamp);
+    refused = updated.kind === 'updated' ? undefined : updated.kind;
+    if (updated.kind !== 'updated') return undefined;
+    const value = updated.content && encodeContent(updated.content);
+    const grows = updated.grows || (value?.length ?? 0) > (state.value?.length ?? 0) + bytesInPlaceMax;
+    // The size includes the rows of running totals, which no client sees. A larger record might not fit into a frame between nodes.
+    if (grows && (value?.length ?? 0) > limits.recordBytesMax) {
+      refused = 'too-many-bytes';
+      return undefined;
+    }
+    if (grows && node.isFull?.(key.bucket.name) === true) {
+      refused = 'bucket-full';
+      return undefined;
+    }
+    // An update sets the expiry of new values only. Touch changes that of others.
+    const changed = {
+      value,
+      expiresAt:
+        state.value === undefined ? expiresAt(asked.ttl, key.bucket, state, nowMicros) : state.expiresAt,
+    };
+    made = { ...state, ...changed };
+    return changed;
+  };
+  const request: KeyRequest = {
+    ...choices,
+    condition,
+    change,
+    // The counter itself knows what it has counted, while the key remembers few ids. But after the update, a context is out of date.
+    mark: condition === undefined && changes.every(isCountedTotal) ? undefined : choices.mark,
+    joins: condition === undefined,
+  };
+  const result = await node.keyOperations.carryOut(run.keyOperation(key, request));
+  if (result.kind === 'forwarded') return run.forwarded(result);
+  const answer = (state: AgreedRecord | undefined, revision: number, isReplayed: boolean): UpdateResponse => {
+    if (isReplayed) metrics.replayedWrites.add();
+    return {
+      value: state && answeredValue(shownRecord({ ...state, revision }).state, 0),
+      context: tokens.encode(contextOfRevision(revision), key.recordKey),
+      report: reportMessage(result.report, isReplayed),
+      dot: dotOfRevision(revision),
+      ...(changes.some(isNewWriter) && { writerId: writerIdOf(revision) }),
+    };
+  };
+  if (result.kind === 'written')
+    return answer(result.isReplayed ? undefined : made, result.revision, result.isReplayed);
+  const { state } = result;
+  switch (refused) {
+    case 'counted-before':
+      return answer(state, state.revision, true);
+    case 'writer-expired':
+      throw new OperationError({ kind: refused, outcome: choices.isRetry ? 'unknown' : 'not-applied' });
+    case 'other-total':
+      throw invalid(
+        'changes',
+        'has another running total than before with its sequence',
+        'request-id-reused',
+      );
+    case 'type-mismatch':
+      throw typeMismatch(state);
+    case 'too-many-members':
+      throw tooManyMembers();
+    case 'too-many-bytes':
+      throw invalid(
+        'record',
+        `the value would have more than ${grouped(limits.recordBytesMax)} bytes: use several keys`,
+        'too-large',
+      );
+    case 'bucket-full':
+      throw new OperationError({ kind: refused, bucket: key.bucket.name });
+    case undefined:
+      throw refusal('conflict', state);
+  }
+}
+
+function isNewWriter(change: ContentChange): boolean {
+  return change.type === 'runningTotal' && change.writer === 0;
+}
+
+function isCountedTotal(change: ContentChange): boolean {
+  return change.type === 'runningTotal' && change.writer !== 0;
+}
+
+function tooManyMembers(): OperationError {
+  return invalid(
+    'record',
+    'the value would have more members and fields than data_types.members_max allows: use several keys',
+    'too-large',
+  );
+}

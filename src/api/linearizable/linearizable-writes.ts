@@ -1,0 +1,139 @@
+/** Put and Delete in linearizable buckets. */
+
+import { OperationError } from '../../core/coordinator/failure.ts';
+import type { AgreedRecord } from '../../core/linearizable/linearizable-record.ts';
+import { decodeContent, encodeContent } from '../../core/linearizable/key-content.ts';
+import type { ChangedValue } from '../../core/linearizable/key-request.ts';
+import { contextOfRevision, dotOfRevision } from '../../core/linearizable/revision-context.ts';
+import { shownRecord } from '../../core/linearizable/shown-record.ts';
+import type { DeleteRequest, DeleteResponse, PutRequest, PutResponse } from '../../gen/kindred/v1/kv.ts';
+import { ConsistencyLevel, type Value, type WriteReport } from '../../gen/kindred/v1/types.ts';
+import type { KeyReport, KeyResult } from '../../linearizable/key-operation.ts';
+import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
+import { stateAnswer } from './linearizable-reads.ts';
+import type { NamedKey } from '../key-value/named-key.ts';
+import { hasRequestId, type OperationRun } from '../key-value/operation.ts';
+import { expiryOf } from '../key-value/request-options.ts';
+import { encodeValue } from '../key-value/stored-value.ts';
+
+export async function putLinearizable(
+  request: PutRequest,
+  value: Value,
+  key: NamedKey,
+  run: OperationRun<'put'>,
+): Promise<PutResponse> {
+  const { node, how } = run;
+  if (showsValue(request)) run.requireRead();
+  // An invalid expiry is rejected before the request goes to the leader.
+  expiryOf(request.expiry, key.bucket, node.env.clock.wallMicros());
+  const encoded = encodeValue(value);
+  // Without an id, no retry is ever compared with this request.
+  const body = hasRequestId(request) ? bodySum('put', encoded) : 0;
+  const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body });
+  const content = encodeContent({ kind: 'plain', value: encoded });
+  let isMerged = false;
+  let isRefused = false;
+  const change = (state: AgreedRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
+    isMerged = state.value !== undefined && decodeContent(state.value).kind === 'merged';
+    isRefused = content.length > (state.value?.length ?? 0) && node.isFull?.(key.bucket.name) === true;
+    if (isMerged || isRefused) return undefined;
+    return { value: content, expiresAt: expiresAt(request.expiry, key.bucket, state, nowMicros) };
+  };
+  const { condition, mark, isRetry } = choices;
+  const result = await node.keyOperations.carryOut(
+    run.keyOperation(key, { condition, change, mark, isRetry }),
+  );
+  if (result.kind === 'forwarded') return run.forwarded(result);
+  node.metrics.valueBytes.observe(value.data.length);
+  if (isMerged && result.kind === 'unchanged') throw typeMismatch(result.state);
+  if (isRefused && result.kind === 'unchanged')
+    throw new OperationError({ kind: 'bucket-full', bucket: key.bucket.name });
+  return writeResponse(result, choices, request.returnCurrent === true, key, run);
+}
+
+export async function deleteLinearizable(
+  request: DeleteRequest,
+  key: NamedKey,
+  run: OperationRun<'delete'>,
+): Promise<DeleteResponse> {
+  const { node, how } = run;
+  if (showsValue(request)) run.requireRead();
+  const body = bodySum('delete');
+  const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body });
+  const change = (): ChangedValue => ({ value: undefined, expiresAt: undefined });
+  const result = await node.keyOperations.carryOut(run.keyOperation(key, { ...choices, change }));
+  if (result.kind === 'forwarded') return run.forwarded(result);
+  return writeResponse(result, choices, request.returnCurrent === true, key, run);
+}
+
+/** Whether the answer may tell what the key holds. */
+function showsValue({ condition, returnCurrent }: PutRequest | DeleteRequest): boolean {
+  return returnCurrent === true || condition?.test?.$case === 'data';
+}
+
+/** Throws OperationError if a client that does not look at `applied` would miss that nothing was written. */
+function writeResponse(
+  result: Exclude<KeyResult, { readonly kind: 'forwarded' }>,
+  { from }: WriteChoices,
+  returnCurrent: boolean,
+  key: NamedKey,
+  { node }: Pick<OperationRun<'put'>, 'node'>,
+): PutResponse {
+  const { tokens, metrics } = node;
+  if (result.kind === 'written') {
+    const { revision, isReplayed, report } = result;
+    if (isReplayed) metrics.replayedWrites.add();
+    return {
+      applied: true,
+      context: tokens.encode(contextOfRevision(revision), key.recordKey),
+      dot: dotOfRevision(revision),
+      report: reportMessage(report, isReplayed),
+      versionsHeld: isReplayed ? 0 : 1,
+      revision,
+    };
+  }
+  const { state, report } = result;
+  if (from !== 'condition') throw refusal(from === 'reject' ? 'key-exists' : 'conflict', state);
+  const { revision } = state;
+  return {
+    applied: false,
+    context: tokens.encode(contextOfRevision(revision), key.recordKey),
+    dot: undefined,
+    report: undefined,
+    versionsHeld: 0,
+    revision,
+    ...(returnCurrent && { current: stateAnswer(state, report, false, key, node) }),
+  };
+}
+
+export function reportMessage(
+  { acked, coordinator, layoutVersion }: KeyReport,
+  replayed: boolean,
+): WriteReport {
+  return {
+    achieved: ConsistencyLevel.CONSISTENCY_LEVEL_LINEARIZABLE,
+    acked,
+    hinted: 0,
+    synced: acked,
+    replayed,
+    coordinator,
+    topologyEpoch: layoutVersion,
+  };
+}
+
+/** The state of the key forbids the write. The error carries the key's context. */
+export function refusal(kind: 'key-exists' | 'conflict', state: AgreedRecord): OperationError {
+  const problem =
+    kind === 'conflict'
+      ? 'the key was written to since the context was read'
+      : 'the key exists, and the write asked to be refused then';
+  return new OperationError({ kind, record: shownRecord(state), problem });
+}
+
+export function typeMismatch(state: AgreedRecord): OperationError {
+  const isMerged = state.value !== undefined && decodeContent(state.value).kind === 'merged';
+  const problem = isMerged
+    ? 'the key holds a value that only Update changes: delete it before you put another'
+    : 'the key holds a value that was put: delete it before you update the key';
+  return new OperationError({ kind: 'type-mismatch', record: shownRecord(state), problem });
+}

@@ -1,0 +1,32 @@
+/** Advances the revisions of linearizable keys past those of imported records. */
+
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { restorableRevisionMax, revisionFloor } from '../../core/linearizable/revision-floor.ts';
+import type { Administration, DecidedMap } from '../../reconfiguration/admin/administration.ts';
+import { accepted } from '../admin/accepted-change.ts';
+
+export class RevisionAdvance {
+  readonly #administration: Pick<Administration, 'advanceRevisions'>;
+  readonly #layout: { readonly map: Pick<ClusterMap, 'roundsFrom'> };
+  #advancing: Promise<DecidedMap> | undefined;
+
+  constructor(
+    administration: Pick<Administration, 'advanceRevisions'>,
+    layout: { readonly map: Pick<ClusterMap, 'roundsFrom'> },
+  ) {
+    this.#administration = administration;
+    this.#layout = layout;
+  }
+
+  /** Resolves when all later revisions are greater than `imported`. Concurrent records share one map change. Rejects with OperationError. */
+  async pass(imported: number): Promise<void> {
+    const revision = Math.min(imported, restorableRevisionMax);
+    while (revision > revisionFloor(this.#layout.map.roundsFrom)) {
+      this.#advancing ??= accepted(this.#administration.advanceRevisions(revision)).finally(() => {
+        this.#advancing = undefined;
+      });
+      const { map } = await this.#advancing;
+      if (revisionFloor(map.roundsFrom) >= revision) return;
+    }
+  }
+}

@@ -1,0 +1,136 @@
+/** Deletions of a range: what is found, when they end, and what they count. */
+
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import {
+  type ClientPort,
+  type Clients,
+  clientsOf,
+  startClientPort,
+  testBucket,
+} from '../../../test/support/grpc/client-port.ts';
+import { memoryScans } from '../../../test/support/services/memory-scans.ts';
+import type { Strength } from '../../core/coordinator/consistency-level.ts';
+import { partitionId } from '../../core/identity.ts';
+import { unthrottled } from '../../core/rate-limit/throttle.ts';
+import { StartDeleteRequest } from '../../gen/kindred/v1/operation.ts';
+import type { FoundKeys, ScanBucket } from '../../scan/range-scan.ts';
+import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from './delete-range.ts';
+
+let port: ClientPort;
+let clients: Clients;
+
+beforeAll(async () => {
+  const buckets = [
+    { ...testBucket, name: 'weak', readLevel: 'one' },
+    { ...testBucket, name: 'strong', readLevel: 'three' },
+  ] as const;
+  port = await startClientPort({ buckets });
+  clients = clientsOf(port.address);
+});
+
+afterAll(async () => {
+  clients.channel.close();
+  await port.stop();
+});
+
+/** One deletion. `scan` takes the place of what finds its keys. */
+class Deletion {
+  isCancelled = false;
+  scans = 0;
+  progress: number[] = [];
+  counters: Readonly<Record<string, number>> = {};
+
+  async run(
+    range: Parameters<typeof StartDeleteRequest.fromPartial>[0]['range'],
+    scan?: Scan,
+  ): Promise<this> {
+    const { node, operations } = port.keyValue;
+    const scans = memoryScans(port.coordination);
+    const scanBucket: ScanBucket = (bucket, strength, options) => {
+      this.scans++;
+      return scan === undefined ? scans.scanBucket(bucket, strength, options) : scan(strength);
+    };
+    // Pauses end at once.
+    const after = (_ms: number, task: () => void) => node.env.timers.after(0, task);
+    const env = { ...node.env, timers: { ...node.env.timers, after } };
+    const dependencies: DeleteRangeDependencies = {
+      node: { ...node, env },
+      operations,
+      scans: { ...scans, scanBucket },
+      throttle: unthrottled,
+    };
+    const request = StartDeleteRequest.fromPartial({ range, wholeBucket: true });
+    await deleteRange(dependencies, deleteRangeOf(request, dependencies), {
+      isCancelled: () => this.isCancelled,
+      report: (progress, _detail, counters) => {
+        this.progress.push(progress);
+        this.counters = { ...counters };
+      },
+    });
+    return this;
+  }
+}
+
+type Scan = (strength: Strength) => AsyncGenerator<FoundKeys<never>, void, undefined>;
+
+const nothing: FoundKeys<never> = {
+  partition: partitionId(0),
+  found: [],
+  next: { partition: partitionId(1), after: undefined },
+};
+
+test('keys are looked for at QUORUM, or at the level of the bucket if that is stronger', async () => {
+  const levels: Strength[] = [];
+  const scan: Scan = async function* (strength) {
+    levels.push(strength);
+    yield { ...nothing, next: undefined };
+  };
+  for (const bucket of ['default', 'weak', 'strong']) await new Deletion().run({ bucket }, scan);
+  expect(levels).toMatchObject([{ level: 'quorum' }, { level: 'quorum' }, { level: 'three' }]);
+});
+
+test('a deletion that is cancelled ends where there are no keys, and where too few replicas answer', async () => {
+  const empty = new Deletion();
+  await empty.run({}, async function* () {
+    for (let part = 0; part < 9; part++) {
+      empty.isCancelled = part === 2;
+      yield nothing;
+    }
+    throw new Error('it went on');
+  });
+  expect([empty.scans, empty.progress.length]).toEqual([1, 2]);
+
+  const failing = new Deletion();
+  // biome-ignore lint/correctness/useYield: it fails before
+  await failing.run({}, async function* () {
+    failing.isCancelled = failing.scans === 3;
+    throw new Error('too few replicas');
+  });
+  expect(failing.scans).toBe(3);
+});
+
+test('nobody knows how much of a group is done before its end', async () => {
+  const parts: Scan = async function* () {
+    yield nothing;
+    yield { ...nothing, next: undefined };
+  };
+  expect((await new Deletion().run({ group: Buffer.from('g') }, parts)).progress).toEqual([0, 1]);
+  expect((await new Deletion().run({}, parts)).progress).toEqual([0.25, 1]);
+});
+
+test('a counter that was changed meanwhile is left, and counted as left', async () => {
+  const count = (name: string): Promise<unknown> =>
+    clients.keyValue.update({
+      key: { key: Buffer.from(name) },
+      changes: [{ change: { $case: 'count', value: '1' } }],
+    });
+  for (const name of ['changed', 'same']) await count(name);
+  const { coordination } = port;
+  coordination.before = async ({ recordKey }, kind) => {
+    if (kind !== 'write' || !Buffer.from(recordKey).toString().endsWith('changed')) return;
+    coordination.before = () => {};
+    await count('changed');
+  };
+  const { counters } = await new Deletion().run({});
+  expect(counters).toEqual({ keys_seen: 2, keys_deleted: 1, keys_left: 1 });
+});

@@ -1,0 +1,187 @@
+/**
+ * Deletes the keys of a range for `StartDelete`. Each key is deleted with the context that was read, so values that are written
+ * after that stay. The deletion may be stopped and started again at any time.
+ */
+
+import { microsOfTimestamp } from '../../grpc-server/protobuf-time.ts';
+import { quorumAtLeast, type Strength } from '../../core/coordinator/consistency-level.ts';
+import { grouped, invalid } from '../../core/coordinator/failure.ts';
+import { splitRecordKey } from '../../core/layout/record-key.ts';
+import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import { fractionDone } from '../../core/scan/key-range.ts';
+import type { Env } from '../../env/env.ts';
+import { DeleteRequest, type GetResponse } from '../../gen/kindred/v1/kv.ts';
+import type { StartDeleteRequest } from '../../gen/kindred/v1/operation.ts';
+import { ReadOptions } from '../../gen/kindred/v1/types.ts';
+import type { OperationRun } from '../../repair/operations.ts';
+import { slowerThrottle } from '../../repair/slower-throttle.ts';
+import type { FoundKey } from '../../scan/partition-scan.ts';
+import { scanStart } from '../../scan/range-scan.ts';
+import type { CarriedOperations } from '../key-value/forwarded-operation.ts';
+import { FoundAnswers } from './scan-responses.ts';
+import type { ScanDependencies } from './scan-stream.ts';
+import { type NamedRange, namedRange } from './named-range.ts';
+import type { OperationDependencies } from '../key-value/operation.ts';
+
+export interface DeleteRangeDependencies {
+  readonly node: OperationDependencies;
+  readonly scans: ScanDependencies;
+  readonly operations: Pick<CarriedOperations, 'execute'>;
+  readonly throttle: Throttle;
+}
+
+export interface DeleteRange extends NamedRange {
+  readonly dryRun: boolean;
+  /** Values written at this time or later stay. Microseconds since 1970. */
+  readonly writtenBefore: number | undefined;
+  readonly keysPerSecondMax: number | undefined;
+}
+
+/** Keys that are deleted at the same time. */
+const deletesMax = 32;
+const deleteMs = 10_000;
+/** A scan that breaks off goes on after this pause. */
+const retryMs = 1_000;
+/** The deletion is given up after this many attempts without progress. */
+const attemptsMax = 30;
+
+/** Throws OperationError. */
+export function deleteRangeOf(request: StartDeleteRequest, { node }: DeleteRangeDependencies): DeleteRange {
+  const named = namedRange(request.range, node.buckets, node.limits);
+  const { group, prefix, start, end } = request.range ?? {};
+  // An empty group is probably a field that the client forgot to fill in.
+  const isBounded = [group, prefix, start, end].some((bound) => bound !== undefined && bound.length > 0);
+  if (!isBounded && !request.wholeBucket)
+    throw invalid(
+      'whole_bucket',
+      `must be true to delete all keys of "${named.bucket.name}": the range has no group, prefix, start or end`,
+    );
+  const { dryRun, writtenBefore, keysPerSecondMax } = request;
+  return {
+    ...named,
+    dryRun,
+    writtenBefore: writtenBefore && microsOfTimestamp(writtenBefore, 'written_before'),
+    keysPerSecondMax: keysPerSecondMax === 0 ? undefined : keysPerSecondMax,
+  };
+}
+
+/** Rejects when too few replicas answer for a long time. */
+export async function deleteRange(
+  dependencies: DeleteRangeDependencies,
+  range: DeleteRange,
+  run: OperationRun,
+): Promise<void> {
+  await new RangeDeletion(dependencies, range, run).carryOut();
+}
+
+const linearizable: Strength = { kind: 'level', level: 'linearizable' };
+
+class RangeDeletion {
+  readonly #deps: DeleteRangeDependencies;
+  readonly #range: DeleteRange;
+  readonly #run: OperationRun;
+  readonly #answers: FoundAnswers;
+  readonly #throttle: Throttle;
+  readonly #counters = { keys_seen: 0, keys_deleted: 0, keys_left: 0 };
+
+  constructor(dependencies: DeleteRangeDependencies, range: DeleteRange, run: OperationRun) {
+    this.#deps = dependencies;
+    this.#range = range;
+    this.#run = run;
+    const { node, throttle } = dependencies;
+    this.#answers = new FoundAnswers(range.bucket, ReadOptions.create({ omitData: true }), node);
+    const { keysPerSecondMax } = range;
+    this.#throttle =
+      keysPerSecondMax === undefined
+        ? throttle
+        : slowerThrottle(throttle, node.env, keysPerSecondMax, (keys) => keys, run.isCancelled);
+  }
+
+  async carryOut(): Promise<void> {
+    const { scans, node } = this.#deps;
+    const { bucket, range } = this.#range;
+    // A weaker read could overlook keys, which would stay although the deletion is reported as done.
+    const strength =
+      bucket.conflictPolicy === 'linearizable'
+        ? linearizable
+        : quorumAtLeast(bucket.readLevel, bucket.replication);
+    let from = scanStart;
+    for (let attempt = 1; !this.#run.isCancelled(); attempt++) {
+      try {
+        const read = (recordKey: Uint8Array): Promise<GetResponse | undefined> =>
+          this.#answers.read(recordKey);
+        const keys = scans.scanBucket(bucket.name, strength, {
+          range,
+          from,
+          records: true,
+          withDeleted: false,
+          read,
+        });
+        for await (const { found, next } of keys) {
+          if (this.#run.isCancelled()) return;
+          for (let at = 0; at < found.length; at += deletesMax) {
+            if (this.#run.isCancelled()) return;
+            await Promise.all(found.slice(at, at + deletesMax).map((key) => this.#delete(key)));
+          }
+          this.#report(next === undefined ? 1 : fractionDone(range, next.partition, scans.partitions));
+          if (next === undefined) return;
+          from = next;
+          attempt = 1;
+        }
+        return;
+      } catch (error) {
+        if (this.#run.isCancelled()) return;
+        if (attempt === attemptsMax) throw error;
+        await pause(node.env, retryMs);
+      }
+    }
+  }
+
+  async #delete(found: FoundKey<GetResponse>): Promise<void> {
+    const counters = this.#counters;
+    counters.keys_seen++;
+    const { dryRun, writtenBefore, bucket } = this.#range;
+    if (dryRun) return;
+    await this.#throttle.take(1, found.recordKey.length);
+    if (this.#run.isCancelled()) return;
+    const { versions, context } = await this.#answers.of(found);
+    const isLater = ({ writtenAt }: GetResponse['versions'][number]): boolean =>
+      writtenBefore !== undefined &&
+      writtenAt !== undefined &&
+      microsOfTimestamp(writtenAt, '') >= writtenBefore;
+    if (versions.some(isLater)) {
+      counters.keys_left++;
+      return;
+    }
+    const request = DeleteRequest.create({
+      key: splitRecordKey(found.recordKey),
+      causality: { $case: 'context', value: context },
+      keepsLater: bucket.conflictPolicy === 'last-write-wins',
+    });
+    const { operations, node } = this.#deps;
+    const { status, result } = await operations.execute(
+      { id: 0, op: { $case: 'delete', value: request }, timeout: undefined },
+      {
+        // The client that started the operation was asked for its permissions then.
+        caller: { kind: 'client', rights: undefined },
+        deadlineMs: node.env.clock.monotonicMs() + deleteMs,
+        isRetry: false,
+        fieldPrefix: '',
+      },
+    );
+    const answer = status === undefined && result?.$case === 'delete' ? result.value : undefined;
+    // It counts if the deletion stands alone, and not beside or after a value that was written meanwhile.
+    if (answer?.applied === true || answer?.versionsHeld === 1) counters.keys_deleted++;
+    else counters.keys_left++;
+  }
+
+  #report(progress: number): void {
+    const { keys_seen: seen, keys_deleted: deleted } = this.#counters;
+    const detail = this.#range.dryRun ? `${grouped(seen)} keys found` : `${grouped(deleted)} keys deleted`;
+    this.#run.report(progress, detail, this.#counters);
+  }
+}
+
+function pause({ timers }: Env, ms: number): Promise<void> {
+  return new Promise((resolve) => timers.after(ms, resolve));
+}

@@ -1,0 +1,78 @@
+/**
+ * The answers of Get for keys that a scan has found. If all replicas hold the same record, the answer comes from it. Otherwise
+ * the key is read.
+ */
+
+import { MalformedError } from '../../core/binary.ts';
+import { decodeRecord } from '../../core/causality/record-codec.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import { splitRecordKey } from '../../core/layout/record-key.ts';
+import { decodeAgreedRecord } from '../../core/linearizable/linearizable-record-codec.ts';
+import { shownRecord } from '../../core/linearizable/shown-record.ts';
+import { crc32 } from '../../env/crc32.ts';
+import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
+import { ReadOptions } from '../../gen/kindred/v1/types.ts';
+import type { FoundKey } from '../../scan/partition-scan.ts';
+import { conflictModeOf, get } from '../key-value/get.ts';
+import { carryOut, type OperationDependencies } from '../key-value/operation.ts';
+import { getResponseOf } from '../key-value/read-response.ts';
+
+/** For one key whose replicas differ. */
+const readMs = 10_000;
+
+export class FoundAnswers {
+  readonly #bucket: Bucket;
+  readonly #options: ReadOptions | undefined;
+  readonly #node: OperationDependencies;
+
+  /** `options` apply to all reads. They have been checked. */
+  constructor(bucket: Bucket, options: ReadOptions | undefined, node: OperationDependencies) {
+    this.#bucket = bucket;
+    this.#options = options;
+    this.#node = node;
+  }
+
+  /**
+   * Leaves out the report. Returns a promise only for a record that cannot be parsed, and that promise rejects with StatusError.
+   */
+  of(found: FoundKey<GetResponse>): GetResponse | Promise<GetResponse> {
+    if (found.kind === 'read') return found.read;
+    const { recordKey, record } = found;
+    try {
+      return this.#answerOf(recordKey, record as Uint8Array);
+    } catch (error) {
+      if (!(error instanceof MalformedError)) throw error;
+      return this.#get(recordKey);
+    }
+  }
+
+  /** For a key whose replicas differ. `undefined`: it has no value. Rejects with StatusError. */
+  async read(recordKey: Uint8Array): Promise<GetResponse | undefined> {
+    const answer = await this.#get(recordKey);
+    return answer.state === GetResponse_State.STATE_ABSENT ? undefined : answer;
+  }
+
+  /** What Get answers if all replicas hold this record. Throws MalformedError. */
+  #answerOf(recordKey: Uint8Array, record: Uint8Array): GetResponse {
+    const { tokens, env } = this.#node;
+    const omitData = this.#options?.omitData ?? false;
+    if (this.#bucket.conflictPolicy === 'linearizable') {
+      const state = decodeAgreedRecord(record, crc32);
+      // The replica that listed the key has found it alive.
+      const view = { recordKey, nowMicros: 0, onConflict: 'return-all', omitData } as const;
+      return { ...getResponseOf(shownRecord(state), undefined, view, tokens), revision: state.revision };
+    }
+    const onConflict = conflictModeOf(this.#options?.onConflict ?? 0);
+    const view = { recordKey, nowMicros: env.clock.wallMicros(), onConflict, omitData };
+    return getResponseOf(decodeRecord(record, crc32), undefined, view, tokens);
+  }
+
+  async #get(recordKey: Uint8Array): Promise<GetResponse> {
+    const request = { key: splitRecordKey(recordKey), options: ReadOptions.create(this.#options) };
+    const deadlineMs = this.#node.env.clock.monotonicMs() + readMs;
+    // The permission of the client was checked when the scan began.
+    const caller = { kind: 'client', rights: undefined } as const;
+    const how = { caller, deadlineMs, isRetry: false, fieldPrefix: '' };
+    return { ...(await carryOut(get, request, how, this.#node)), report: undefined };
+  }
+}

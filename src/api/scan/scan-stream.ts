@@ -1,0 +1,182 @@
+/**
+ * Streams what a scan finds. Each message has a token that continues after its last row. Scan and Export differ only in what a
+ * row is.
+ */
+
+import type { StreamingCall } from '../../grpc-server/service.ts';
+import type { Strength } from '../../core/coordinator/consistency-level.ts';
+import { OperationError } from '../../core/coordinator/failure.ts';
+import { partitionId } from '../../core/identity.ts';
+import { endOfGroup } from '../../core/scan/first-of-groups.ts';
+import { endOfRange, fractionDone } from '../../core/scan/key-range.ts';
+import type { ScanPosition, ScanTokens } from '../../core/scan/resume-token.ts';
+import type { Env } from '../../env/env.ts';
+import type { FoundKey } from '../../scan/partition-scan.ts';
+import { type ScanBucket, scanStart } from '../../scan/range-scan.ts';
+import type { NamedRange } from './named-range.ts';
+
+export interface ScanDependencies {
+  readonly scanBucket: ScanBucket;
+  readonly resumeTokens: ScanTokens;
+  /** The number of partitions in the cluster. */
+  readonly partitions: number;
+}
+
+/** What the stream sends for a key. */
+export interface FoundRow<Row> {
+  /** `undefined`: the key is only counted. */
+  readonly row: Row | undefined;
+  /** The size of the key and of what is sent for it, as stored. */
+  readonly bytes: number;
+}
+
+export interface FoundMessage<Row> {
+  readonly rows: Row[];
+  readonly resumeToken: Uint8Array;
+  /** Of the whole scan, including the parts before this request. */
+  readonly progress: { readonly fraction: number; readonly rows: number; readonly bytes: number };
+  readonly done: boolean;
+}
+
+export interface FoundStreamOptions<Read, Row, Response> {
+  readonly named: NamedRange;
+  readonly strength: Strength;
+  /** From the request. Empty: from the start. */
+  readonly resumeToken: Uint8Array;
+  /** Identifies what is scanned: a token is valid for requests with the same bytes, and for no others. */
+  readonly target: Uint8Array;
+  /** End after so many rows. Default: never. */
+  readonly limit?: number | undefined;
+  /** See `ScannedContent`. */
+  readonly records: boolean;
+  readonly withDeleted: boolean;
+  readonly groups?: boolean;
+  readonly read: (recordKey: Uint8Array) => Promise<Read | undefined>;
+  /** `undefined`: there is nothing left to send for the key. */
+  readonly rowOf: (found: FoundKey<Read>) => MaybePromise<FoundRow<Row> | undefined>;
+  readonly messageOf: (message: FoundMessage<Row>) => Response;
+}
+
+/** A promise for each of a million keys would cost more than the keys. */
+type MaybePromise<Value> = Value | Promise<Value>;
+
+/** A message is sent when it has this many bytes, or when it has rows and `progressMs` have passed. */
+const messageBytes = 64 * 1024;
+const rowsWaitMs = 50;
+/** Without rows, a message with the progress is sent this often. */
+const progressMs = 1_000;
+/** About what a row takes besides its key and value. */
+const rowBytes = 200;
+
+export class FoundStream<Read, Row, Response> {
+  readonly #call: StreamingCall<Response>;
+  readonly #env: Env;
+  readonly #scans: ScanDependencies;
+  readonly #options: FoundStreamOptions<Read, Row, Response>;
+  /** See `StreamTokens`. */
+  readonly #scope: Uint8Array;
+  /** After all rows that were sent. */
+  #position: ScanPosition;
+  /** Of the whole scan. */
+  readonly #total: { rows: number; bytes: number };
+  /** Of the next message. */
+  #rows: Row[] = [];
+  #bytes = 0;
+  #sentMs: number;
+
+  /** Throws OperationError for a token of another scan. */
+  constructor(
+    call: StreamingCall<Response>,
+    env: Env,
+    scans: ScanDependencies,
+    options: FoundStreamOptions<Read, Row, Response>,
+  ) {
+    this.#call = call;
+    this.#env = env;
+    this.#scans = scans;
+    this.#options = options;
+    const { resumeTokens } = scans;
+    const { target, resumeToken } = options;
+    this.#scope = resumeTokens.scopeOf(target);
+    const { position, rows, bytes } =
+      resumeToken.length === 0
+        ? { position: scanStart, rows: 0, bytes: 0 }
+        : resumeTokens.decode(resumeToken, this.#scope, 'resume_token');
+    this.#position = position;
+    this.#total = { rows, bytes };
+    this.#sentMs = env.clock.monotonicMs();
+  }
+
+  /** Returns whether the client stayed until the end. Rejects with OperationError, and with the errors of `read`. */
+  async run(): Promise<boolean> {
+    const { named, strength, records, withDeleted, groups, read, limit } = this.#options;
+    const { scanBucket, partitions } = this.#scans;
+    const { bucket, range } = named;
+    const rowsMax = limit === undefined ? Number.POSITIVE_INFINITY : this.#total.rows + limit;
+    const from = this.#position;
+    const keys = scanBucket(bucket.name, strength, {
+      range,
+      from,
+      records,
+      withDeleted,
+      groups,
+      read,
+      limit,
+    });
+    for await (const { partition, found, next } of keys) {
+      for (const key of found) {
+        const made = this.#options.rowOf(key);
+        const row = made instanceof Promise ? await made : made;
+        if (row !== undefined) this.#add(row);
+        const isAtLimit = this.#total.rows === rowsMax;
+        if (isAtLimit || this.#isFull) {
+          this.#position = { partition, after: groups === true ? endOfGroup(key.recordKey) : key.recordKey };
+          await this.#send(false);
+        }
+        if (isAtLimit || this.#call.cancelled) return !this.#call.cancelled;
+      }
+      // A client that asks again after the end gets nothing.
+      const position = next ?? { partition: partitionId(partitions - 1), after: endOfRange(range) };
+      this.#position = position;
+      if (next === undefined) break;
+      const waitedMs = this.#env.clock.monotonicMs() - this.#sentMs;
+      if (waitedMs >= (this.#rows.length > 0 ? rowsWaitMs : progressMs)) await this.#send(false);
+      if (this.#call.cancelled) return false;
+    }
+    await this.#send(true);
+    return !this.#call.cancelled;
+  }
+
+  get #isFull(): boolean {
+    return this.#bytes + this.#rows.length * rowBytes >= messageBytes;
+  }
+
+  #add({ row, bytes }: FoundRow<Row>): void {
+    if (row !== undefined) {
+      this.#rows.push(row);
+      this.#bytes += bytes;
+    }
+    this.#total.rows++;
+    this.#total.bytes += bytes;
+  }
+
+  /** Waits until the client has taken the message. Throws OperationError if a quota is used up. */
+  async #send(done: boolean): Promise<void> {
+    const { named, messageOf } = this.#options;
+    const { bucket, range } = named;
+    const position = this.#position;
+    const { rows, bytes } = this.#total;
+    const { rights } = this.#call;
+    const wait = rights?.begin(bucket.name);
+    if (wait !== undefined) throw new OperationError(wait);
+    const fraction = done ? 1 : fractionDone(range, position.partition, this.#scans.partitions);
+    const resumeToken = this.#scans.resumeTokens.encode({ position, rows, bytes }, this.#scope);
+    const message = { rows: this.#rows, resumeToken, progress: { fraction, rows, bytes }, done };
+    const sent = this.#call.send(messageOf(message));
+    if (rights?.isCounted === true) rights.moved(bucket.name, this.#bytes);
+    this.#rows = [];
+    this.#bytes = 0;
+    await sent;
+    this.#sentMs = this.#env.clock.monotonicMs();
+  }
+}

@@ -1,0 +1,22 @@
+import { expect, test } from 'vitest';
+import { Rights } from '../../core/access/rights.ts';
+import { ScanRequest } from '../../gen/kindred/v1/kv.ts';
+import { scanPermission } from './scan.ts';
+
+test('whoever may read keys with a prefix may scan that prefix, or a longer one, and nothing else', () => {
+  if (typeof scanPermission === 'string') throw new Error('a scan needs a permission');
+  const { verb, on } = scanPermission;
+  const rights = new Rights([{ verbs: ['read'], bucket: 'shop', prefix: 'user/' }]);
+  const mayScan = (bucket: string, prefix: string, start = ''): boolean => {
+    const range = { bucket, prefix: Buffer.from(prefix), start: Buffer.from(start) };
+    return rights.allow(verb, on(ScanRequest.fromPartial({ range })));
+  };
+  expect([mayScan('shop', 'user/'), mayScan('shop', 'user/7')]).toEqual([true, true]);
+  const refused = [
+    mayScan('shop', ''),
+    mayScan('shop', 'user'),
+    mayScan('', 'user/'),
+    mayScan('shop', '', 'user/'),
+  ];
+  expect(refused).toEqual([false, false, false, false]);
+});

@@ -1,0 +1,183 @@
+/** Scan: streams the keys of a range. */
+
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import type { StreamingCall } from '../../grpc-server/service.ts';
+import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
+import { type Permission, rangeTarget } from '../../core/access/permission.ts';
+import type { Strength } from '../../core/coordinator/consistency-level.ts';
+import { invalid } from '../../core/coordinator/failure.ts';
+import { type RecordName, splitRecordKey } from '../../core/layout/record-key.ts';
+import { groupsOf } from '../../core/scan/first-of-groups.ts';
+import { isOfGroup } from '../../core/scan/key-range.ts';
+import {
+  ScanRequest_Content as Content,
+  GetResponse,
+  GetResponse_State,
+  ScanRequest,
+  type ScanResponse,
+  type ScanRow,
+} from '../../gen/kindred/v1/kv.ts';
+import { ConflictMode, ReadOptions } from '../../gen/kindred/v1/types.ts';
+import type { FoundKey } from '../../scan/partition-scan.ts';
+import { FoundAnswers } from './scan-responses.ts';
+import {
+  type FoundRow,
+  FoundStream,
+  type FoundStreamOptions,
+  type ScanDependencies,
+} from './scan-stream.ts';
+import { conflictModeOf } from '../key-value/get.ts';
+import { checkReadOptions } from '../linearizable/linearizable-options.ts';
+import { type NamedRange, namedRange } from './named-range.ts';
+import type { OperationDependencies } from '../key-value/operation.ts';
+import { strengthOf, strengthText, unknownChoice } from '../key-value/request-options.ts';
+
+/** A client that may read keys with some prefix may also list them. */
+export const scanPermission: Permission<ScanRequest> = {
+  verb: 'read',
+  on: ({ range }) => rangeTarget(range),
+};
+
+const noBytes = new Uint8Array(0);
+
+export async function scan(
+  request: ScanRequest,
+  call: StreamingCall<ScanResponse>,
+  node: OperationDependencies,
+  scans: ScanDependencies,
+): Promise<void> {
+  const startedMs = node.env.clock.monotonicMs();
+  let level = '';
+  const ended = (code: string, reason: string): void => {
+    const seconds = (node.env.clock.monotonicMs() - startedMs) / 1000;
+    const bucket = request.range?.bucket || 'default';
+    node.metrics.requestEnded('Scan', node.buckets.has(bucket) ? bucket : '', level, code, reason, seconds);
+  };
+  try {
+    const wanted = scanOf(request, node);
+    level = strengthText(wanted.strength);
+    const isWhole = await new FoundStream(call, node.env, scans, wanted).run();
+    ended(isWhole ? 'OK' : 'CANCELLED', '');
+  } catch (error) {
+    const attempt = {
+      kind: 'read',
+      hasRequestId: false,
+      isRetry: false,
+      layoutVersion: node.layoutVersion(),
+      encodeContext: undefined,
+    } as const;
+    const item = itemStatusOfError(error, attempt, node.reportIncident);
+    ended(codeText(item.code), reasonText(item.detail?.reason ?? 0));
+    throw new StatusError(item);
+  }
+}
+
+const linearizable: Strength = { kind: 'level', level: 'linearizable' };
+
+/** Throws OperationError. */
+function scanOf(
+  request: ScanRequest,
+  node: OperationDependencies,
+): FoundStreamOptions<GetResponse, ScanRow, ScanResponse> {
+  const { options, resumeToken, limit } = request;
+  const content = contentOf(request.content);
+  const keys = namedRange(request.range, node.buckets, node.limits);
+  const named = content === 'groups' ? groupsOnly(request, keys) : directed(keys, request.reverse);
+  const { bucket } = named;
+  checkOptions(options);
+  const isLinearizable = bucket.conflictPolicy === 'linearizable';
+  if (isLinearizable) checkReadOptions(options, noBytes, node.tokens);
+  const target = ScanRequest.create({
+    range: { ...request.range, bucket: bucket.name },
+    content: request.content || Content.CONTENT_KEYS,
+    reverse: request.reverse,
+  });
+  const omitData = content !== 'versions' || options?.omitData === true;
+  const answers = new FoundAnswers(bucket, ReadOptions.create({ ...options, omitData }), node);
+  return {
+    named,
+    strength: isLinearizable ? linearizable : strengthOf(options?.strength, bucket, 'read'),
+    resumeToken,
+    target: ScanRequest.encode(target).finish(),
+    limit: limit === 0 ? undefined : limit,
+    records: content === 'versions',
+    withDeleted: false,
+    groups: content === 'groups',
+    read: (recordKey) => answers.read(recordKey),
+    rowOf: (found) => {
+      const key = splitRecordKey(found.recordKey);
+      if (content === 'groups')
+        return {
+          row: { key: { ...key, groupKey: noBytes }, result: undefined },
+          bytes: key.group?.length ?? 0,
+        };
+      const bytes = key.key.length + (key.groupKey?.length ?? 0);
+      if (content === 'versions') {
+        const result = answers.of(found);
+        // Waiting for a promise for every row would cost too much, so only rows that are promises are awaited.
+        return result instanceof Promise
+          ? result.then((read) => rowWithVersions(key, bytes, found, read))
+          : rowWithVersions(key, bytes, found, result);
+      }
+      return { row: content === 'count' ? undefined : { key, result: undefined }, bytes };
+    },
+    messageOf: (message) => message,
+  };
+}
+
+/** Throws OperationError. */
+function groupsOnly({ range, reverse }: ScanRequest, { bucket }: NamedRange): NamedRange {
+  const { group, prefix, start, end } = range ?? {};
+  if (reverse) throw invalid('reverse', 'must be false: groups come in no useful order');
+  if (group !== undefined || [prefix, start, end].some((bound) => bound !== undefined && bound.length > 0))
+    throw invalid('range', 'must name only a bucket when its groups are asked for');
+  return { bucket, range: groupsOf(bucket.name) };
+}
+
+/** Throws OperationError. */
+function directed(named: NamedRange, reverse: boolean): NamedRange {
+  if (!reverse) return named;
+  if (!isOfGroup(named.range))
+    throw invalid('reverse', 'needs a group in range.group: other keys come in no useful order');
+  return { ...named, range: { ...named.range, reverse } };
+}
+
+function rowWithVersions(
+  key: RecordName,
+  keyBytes: number,
+  found: FoundKey<GetResponse>,
+  result: GetResponse,
+): FoundRow<ScanRow> | undefined {
+  // The key was deleted just now.
+  if (result.state === GetResponse_State.STATE_ABSENT) return undefined;
+  const record = found.kind === 'held' ? found.record : encodeMessage(GetResponse, result);
+  return { row: { key, result }, bytes: keyBytes + (record?.length ?? 0) };
+}
+
+function contentOf(content: Content): 'keys' | 'versions' | 'count' | 'groups' {
+  switch (content) {
+    case Content.CONTENT_UNSPECIFIED:
+    case Content.CONTENT_KEYS:
+      return 'keys';
+    case Content.CONTENT_VERSIONS:
+      return 'versions';
+    case Content.CONTENT_COUNT:
+      return 'count';
+    case Content.CONTENT_GROUPS:
+      return 'groups';
+    default:
+      throw unknownChoice('content', 'content');
+  }
+}
+
+function checkOptions(options: ReadOptions | undefined): void {
+  if (options === undefined) return;
+  if (options.minContext.length > 0)
+    throw invalid('options.min_context', 'belongs to one key, and a scan has many');
+  if (options.fallback.length > 0)
+    throw invalid('options.fallback', 'must be empty: all keys of a scan are read at one level');
+  if (options.onConflict === ConflictMode.CONFLICT_MODE_FAIL)
+    throw invalid('options.on_conflict', 'is FAIL, and one key would end the scan: choose another');
+  conflictModeOf(options.onConflict);
+}

@@ -1,0 +1,69 @@
+import { expect, test } from 'vitest';
+import { clientsOf, startClientPort } from '../../../test/support/grpc/client-port.ts';
+import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { memoryScans } from '../../../test/support/services/memory-scans.ts';
+import { requestLimits } from '../../../test/support/grpc/request-limits.ts';
+import type { StreamingCall } from '../../grpc-server/service.ts';
+import type { CallerRights } from '../../core/access/caller-rights.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import { ExportRequest, type ExportResponse } from '../../gen/kindred/v1/export.ts';
+import { type ExportDependencies, exportRecords } from './export-records.ts';
+import { exportService } from './export-service.ts';
+
+/** Of a bucket without keys. */
+const ofNothing = {
+  env: new FakeEnv(),
+  buckets: new Map([['default', { name: 'default', conflictPolicy: 'siblings' } as Bucket]]),
+  scans: memoryScans({ records: new Map() }),
+  metrics: { requestEnded: () => {} },
+};
+
+test.each([
+  [false, 'OK', 'done'],
+  [true, 'CANCELLED', 'failed'],
+])(
+  'an export whose client has gone (%s) counts as %s, and the audit log calls it %s',
+  async (cancelled, code, outcome) => {
+    const told: unknown[] = [];
+    const dependencies = {
+      ...ofNothing,
+      metrics: { requestEnded: (...ended: unknown[]) => void told.push(ended[3]) },
+      audit: { tell: (event: { readonly outcome?: unknown }) => void told.push(event.outcome) },
+    } as unknown as ExportDependencies;
+    const call = {
+      cancelled,
+      rights: undefined,
+      send: () => undefined,
+    } as unknown as StreamingCall<ExportResponse>;
+    await exportRecords(ExportRequest.create({ range: {} }), call, dependencies, requestLimits);
+    expect(told).toEqual([code, outcome]);
+  },
+);
+
+test.each(['read', 'inspect'])('an export ends when the permission to %s is withdrawn', async (verb) => {
+  let isWithdrawn = false;
+  const rights = {
+    objection: () => undefined,
+    refusal: (wanted: string) =>
+      isWithdrawn && wanted === verb
+        ? { kind: 'permission-denied', identity: 'backup', permission: `${verb}:default` }
+        : undefined,
+    // Asked before each message.
+    begin() {
+      isWithdrawn = true;
+      return undefined;
+    },
+    describe: () => ({ identity: 'backup' }),
+  } as unknown as CallerRights;
+  type Dependencies = Parameters<typeof exportService>[0];
+  type Options = Parameters<typeof exportService>[1];
+  const port = await startClientPort({
+    access: { verify: () => undefined, rightsOf: () => rights },
+    services: [exportService(ofNothing as unknown as Dependencies, { limits: requestLimits } as Options)],
+  });
+  const { channel, exports } = clientsOf(port.address);
+  const messages = exports.export({ range: {} })[Symbol.asyncIterator]();
+  await expect(messages.next()).rejects.toMatchObject({ code: 7 });
+  channel.close();
+  await port.stop();
+});

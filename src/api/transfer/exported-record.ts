@@ -1,0 +1,179 @@
+/** Records with all that replicas store of them, as messages, and back. */
+
+import { isDeepStrictEqual } from 'node:util';
+import { microsOfTimestamp, timestampOf } from '../../grpc-server/protobuf-time.ts';
+import type { LimitConfig } from '../../config/config.ts';
+import { ByteMeter, ByteReader, ByteWriter, MalformedError } from '../../core/binary.ts';
+import { covers, type Dot, emptyClock, type VectorClock } from '../../core/causality/clocks.ts';
+import { withoutClosed } from '../../core/causality/closed-epochs.ts';
+import { type Version, type VersionedRecord, withState } from '../../core/causality/record.ts';
+import { invalid } from '../../core/coordinator/failure.ts';
+import { StateReader, StateWriter } from '../../core/crdt/state-codec.ts';
+import {
+  decodeState,
+  encodeState,
+  type TypedState,
+  type Update,
+  updateState,
+} from '../../core/crdt/typed-state.ts';
+import { recordProblem } from '../../core/export/record-problem.ts';
+import { replicaId } from '../../core/identity.ts';
+import { splitRecordKey } from '../../core/layout/record-key.ts';
+import { dotOfRevision } from '../../core/linearizable/revision-context.ts';
+import type { ExportedRecord, ExportedVersion } from '../../gen/kindred/v1/export.ts';
+import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
+import { Value, type VectorClock as WireClock, Version as WireVersion } from '../../gen/kindred/v1/types.ts';
+import { changesTo } from '../key-value/merged-changes.ts';
+import { mergedVersion } from '../key-value/merged-value.ts';
+import { requestIdOf } from '../key-value/request-options.ts';
+import { checkValue, encodeValue } from '../key-value/stored-value.ts';
+import { changesOf } from '../key-value/update-changes.ts';
+
+/** No bucket allows longer values. A bucket may have allowed longer values earlier than it does now. */
+const valueBytesMax = 1024 * 1024;
+const noBytes = new Uint8Array(0);
+
+export function exportedRecord(recordKey: Uint8Array, record: VersionedRecord): ExportedRecord {
+  const { clock, versions, state } = record;
+  const exported = versions.map(exportedVersion);
+  if (state !== undefined) exported.push(exportedState(state, clock));
+  return { key: splitRecordKey(recordKey), clock: { entries: clock.slice() }, versions: exported };
+}
+
+/** Includes the value even if it has expired. */
+function exportedVersion({ dot, clock, value, writtenAt, expiresAt, requestId }: Version): ExportedVersion {
+  return {
+    version: {
+      body:
+        value === undefined
+          ? { $case: 'deleted', value: {} }
+          : { $case: 'value', value: Value.decode(value) },
+      dot,
+      clock: { entries: clock.slice() },
+      writtenAt: timestampOf(writtenAt),
+      expireTime: expiresAt === undefined ? undefined : timestampOf(expiresAt),
+    },
+    requestId: requestId ?? noBytes,
+    mergeState: noBytes,
+  };
+}
+
+function exportedState(state: TypedState, clock: VectorClock): ExportedVersion {
+  const meter = new ByteMeter();
+  encodeState(state, new StateWriter(meter, clock));
+  const writer = new ByteWriter(meter.length);
+  encodeState(state, new StateWriter(writer, clock));
+  return { version: mergedVersion(state, false), requestId: noBytes, mergeState: writer.bytes };
+}
+
+/**
+ * The same for a linearizable key. Its history cannot be merged, so it has one version: what a reader sees, named by its
+ * revision. `undefined`: it has no value.
+ */
+export function exportedValue(
+  recordKey: Uint8Array,
+  { versions: [shown], revision }: Pick<GetResponse, 'versions' | 'revision'>,
+): ExportedRecord | undefined {
+  const dot = dotOfRevision(revision ?? 0);
+  if (shown === undefined || dot === undefined) return undefined;
+  const version = { ...shown, dot, clock: { entries: [] } };
+  const versions = [{ version, requestId: noBytes, mergeState: noBytes }];
+  return { key: splitRecordKey(recordKey), clock: { entries: [dot] }, versions };
+}
+
+/** The record that a message describes. Throws OperationError, which names the field. */
+export function recordOfExport(
+  { clock: wireClock, versions: exported }: ExportedRecord,
+  limits: Pick<LimitConfig, 'metadataBytesMax'>,
+): VersionedRecord {
+  const clock = clockOf(wireClock);
+  const versions: Version[] = [];
+  let state: TypedState | undefined;
+  for (const [index, { version, requestId, mergeState }] of exported.entries()) {
+    const field = `versions[${index}]`;
+    const isMerged = mergeState.length > 0 || version?.body?.$case === 'merged';
+    if (!isMerged) versions.push(versionOf(version, requestId, field, limits));
+    else if (index !== exported.length - 1) throw invalid(field, 'merges by itself, and is not the last');
+    else if (mergeState.length > 0) state = stateOf(mergeState, clock, version, field);
+    else state = stateOfValue(version as WireVersion, clock, `${field}.version`, limits);
+  }
+  const wrong = recordProblem({ clock, versions });
+  if (wrong !== undefined) throw invalid(wrong.field, wrong.problem);
+  return withState({ clock, versions: withoutClosed(versions, clock) }, state);
+}
+
+function versionOf(
+  version: WireVersion | undefined,
+  requestId: Uint8Array,
+  field: string,
+  limits: Pick<LimitConfig, 'metadataBytesMax'>,
+): Version {
+  const at = `${field}.version`;
+  const { body, dot, clock, writtenAt, expireTime } = version ?? WireVersion.create();
+  if (body === undefined || body.$case === 'merged') throw invalid(at, 'needs a value or a deletion');
+  if (dot === undefined) throw invalid(`${at}.dot`, 'is required: the name of the write');
+  if (body.$case === 'value') checkValue(body.value, valueBytesMax, limits, `${at}.value`);
+  return {
+    dot: dotOf(dot),
+    clock: clockOf(clock),
+    value: body.$case === 'deleted' ? undefined : encodeValue(body.value),
+    writtenAt: writtenAt === undefined ? 0 : microsOfTimestamp(writtenAt, `${at}.written_at`),
+    expiresAt: expireTime === undefined ? undefined : microsOfTimestamp(expireTime, `${at}.expire_time`),
+    requestId: requestIdOf(requestId, `${field}.request_id`),
+  };
+}
+
+function stateOf(
+  bytes: Uint8Array,
+  clock: VectorClock,
+  shown: WireVersion | undefined,
+  field: string,
+): TypedState {
+  let state: TypedState;
+  try {
+    const reader = new ByteReader(bytes);
+    state = decodeState(new StateReader(reader, clock));
+    if (reader.remaining !== 0) throw new MalformedError('bytes after its end');
+  } catch (error) {
+    if (!(error instanceof MalformedError)) throw error;
+    throw invalid(`${field}.merge_state`, `is damaged: ${error.message}`);
+  }
+  const isShown =
+    shown === undefined ||
+    isDeepStrictEqual(WireVersion.toJSON(shown), WireVersion.toJSON(mergedVersion(state, false)));
+  if (isShown) return state;
+  const problem = 'was changed after the export, and the replicas would not see that: use Update instead';
+  throw invalid(`${field}.version`, problem);
+}
+
+/** Without what replicas store of the value, one writer appears to have made all of it. */
+function stateOfValue(
+  { body, dot, writtenAt, expireTime }: WireVersion,
+  clock: VectorClock,
+  field: string,
+  limits: Pick<LimitConfig, 'metadataBytesMax'>,
+): TypedState {
+  if (body?.$case !== 'merged' || dot === undefined || !covers(clock, dotOf(dot)))
+    throw invalid(
+      `${field}.dot`,
+      'is required without a merge_state, and the clock of the record must cover it',
+    );
+  const writtenMicros = writtenAt === undefined ? 0 : microsOfTimestamp(writtenAt, `${field}.written_at`);
+  const update: Update = {
+    changes: changesTo(body.value).flatMap((change) => changesOf([change], { valueBytesMax }, limits)),
+    expiresAt: expireTime === undefined ? undefined : microsOfTimestamp(expireTime, `${field}.expire_time`),
+    setsExpiry: true,
+    requestId: undefined,
+    fingerprint: 0,
+  };
+  const write = { dot: dotOf(dot), writtenAt: writtenMicros, hasSeen: () => true };
+  return updateState(undefined, update, write, writtenMicros);
+}
+
+function clockOf(clock: WireClock | undefined): VectorClock {
+  return clock === undefined || clock.entries.length === 0 ? emptyClock : clock.entries.map(dotOf);
+}
+
+function dotOf({ replica, epoch, counter }: Omit<Dot, 'replica'> & { readonly replica: number }): Dot {
+  return { replica: replicaId(replica), epoch, counter };
+}

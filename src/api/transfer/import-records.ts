@@ -1,0 +1,291 @@
+/**
+ * One Import stream. It works on one message at a time, some of its records at once, and answers the messages in their order. While it works, it
+ * reads nothing, so HTTP/2's flow control holds the client back.
+ */
+
+import type { Admission } from '../../grpc-server/admission.ts';
+import { type DeadlineOptions, workMs } from '../../grpc-server/deadline.ts';
+import type { DuplexCall, DuplexListener } from '../../grpc-server/service.ts';
+import { type Attempt, itemStatusOf, itemStatusOfError, reasonText } from '../../grpc-server/status.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
+import type { LimitConfig } from '../../config/config.ts';
+import type { ImportOperation, ImportResult } from '../../coordinator/record-import.ts';
+import type { CallerRights } from '../../core/access/caller-rights.ts';
+import type { Verb } from '../../core/access/permission.ts';
+import { hasClosed } from '../../core/causality/closed-epochs.ts';
+import { type Failure, invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
+import { revisionOfContext } from '../../core/linearizable/revision-context.ts';
+import {
+  ExportedRecord,
+  type ImportFailure,
+  type ImportRequest,
+  type ImportResponse,
+} from '../../gen/kindred/v1/export.ts';
+import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
+import type { CarriedOperations } from '../key-value/forwarded-operation.ts';
+import { recordOfExport } from './exported-record.ts';
+import { importLinearizable } from './import-linearizable.ts';
+import { namedKey } from '../key-value/named-key.ts';
+import type { OperationDependencies } from '../key-value/operation.ts';
+import type { RevisionAdvance } from '../linearizable/revision-advance.ts';
+
+export interface ImportDependencies
+  extends Pick<
+    OperationDependencies,
+    | 'env'
+    | 'buckets'
+    | 'layoutVersion'
+    | 'openDataTypes'
+    | 'openGroups'
+    | 'isFull'
+    | 'reportIncident'
+    | 'audit'
+  > {
+  readonly admission: Admission;
+  readonly revisions: Pick<RevisionAdvance, 'pass'>;
+  readonly metrics: Pick<OperationDependencies['metrics'], 'requestEnded'>;
+  readonly coordination: { import(operation: ImportOperation): Promise<ImportResult> };
+  readonly operations: Pick<CarriedOperations, 'execute'>;
+}
+
+export interface ImportOptions extends DeadlineOptions {
+  readonly limits: Pick<LimitConfig, 'keyBytesMax' | 'metadataBytesMax' | 'recordBytesMax'>;
+}
+
+type Call = DuplexCall<ImportRequest, ImportResponse>;
+
+const recordsMax = 1_000;
+/** Merges of writes that raced can make a record this many times as large as a client could. */
+const mergedMax = 4;
+const messageBytesMax = 4 * 1024 * 1024;
+/** Records of one stream that are processed at once. */
+const concurrency = 64;
+/** An import replaces and deletes values, and it writes histories, which otherwise only repairs do. */
+const verbs: readonly Verb[] = ['write', 'delete', 'operate'];
+
+const attempt = {
+  kind: 'write',
+  hasRequestId: true,
+  isImport: true,
+  isRetry: false,
+  encodeContext: undefined,
+} as const;
+
+export class ImportRecords implements DuplexListener<ImportRequest> {
+  readonly #deps: ImportDependencies;
+  readonly #options: ImportOptions;
+  readonly #call: Call;
+  /** The message that is being processed, and messages that had already been sent when reading stopped. */
+  readonly #messages: { readonly records: readonly ExportedRecord[]; readonly bytes: number }[] = [];
+  /** The pieces of a record that is too large for one message. */
+  readonly #pieces: Uint8Array[] = [];
+  #pieceBytes = 0;
+  /** The number of merged records for each bucket. */
+  readonly #merged = new Map<string, number>();
+  #isWorking = false;
+  #isBlocked = false;
+  #isHalfClosed = false;
+  #isDraining = false;
+  #ended = false;
+
+  constructor(dependencies: ImportDependencies, call: Call, options: ImportOptions) {
+    this.#deps = dependencies;
+    this.#call = call;
+    this.#options = options;
+  }
+
+  message(request: ImportRequest, bytes: number): void {
+    const records = this.#recordsOf(request, bytes);
+    if (records instanceof OperationError) {
+      this.#fail(records.failure);
+      return;
+    }
+    this.#messages.push({ records, bytes });
+    this.#call.pause();
+    this.#next();
+  }
+
+  #recordsOf(
+    { records, piece, continues }: ImportRequest,
+    bytes: number,
+  ): readonly ExportedRecord[] | OperationError {
+    const { length } = records;
+    if (bytes > messageBytesMax) return tooLarge('records', bytes, messageBytesMax);
+    if (piece.length === 0 && this.#pieces.length === 0) {
+      if (length === 0) return invalid('records', `is empty; give 1 to ${recordsMax} records`);
+      return length > recordsMax ? tooLarge('records', length, recordsMax, 'items') : records;
+    }
+    if (length > 0) return invalid('records', 'must be empty until the last piece of a record has come');
+    this.#pieceBytes += piece.length;
+    const { recordBytesMax } = this.#options.limits;
+    const bytesMax = mergedMax * recordBytesMax;
+    if (this.#pieceBytes > bytesMax) return tooLarge('piece', this.#pieceBytes, bytesMax);
+    // A copy, because the request's bytes are a view of a frame.
+    this.#pieces.push(new Uint8Array(piece));
+    if (continues) return [];
+    this.#pieceBytes = 0;
+    try {
+      return [ExportedRecord.decode(Buffer.concat(this.#pieces.splice(0)))];
+    } catch {
+      return invalid('piece', 'does not end an encoded ExportedRecord');
+    }
+  }
+
+  halfClosed(): void {
+    this.#isHalfClosed = true;
+    this.#next();
+  }
+
+  cancelled(): void {
+    if (!this.#ended) this.#end('failed');
+  }
+
+  drained(): void {
+    this.#isBlocked = false;
+    this.#next();
+  }
+
+  shutdown(): void {
+    this.#isDraining = true;
+    this.#next();
+  }
+
+  #next(): void {
+    if (this.#isWorking || this.#isBlocked || this.#ended) return;
+    // The client sends what was not answered again, to another node.
+    if (this.#isDraining) {
+      this.#fail({ kind: 'draining' });
+      return;
+    }
+    const message = this.#messages[0];
+    if (message === undefined) {
+      if (this.#isHalfClosed) {
+        this.#end('done');
+        this.#call.end();
+      } else this.#call.resume();
+      return;
+    }
+    this.#isWorking = true;
+    const { admission, reportIncident } = this.#deps;
+    if (!admission.enter(message.bytes)) {
+      admission.onRoom(() => {
+        this.#isWorking = false;
+        this.#next();
+      });
+      return;
+    }
+    this.#messages.shift();
+    this.#import(message.records)
+      .then((answer) => {
+        admission.leave(message.bytes);
+        this.#isWorking = false;
+        if (!this.#ended) this.#isBlocked = !this.#call.send(answer);
+        this.#next();
+      })
+      .catch(reportIncident);
+  }
+
+  async #import(records: readonly ExportedRecord[]): Promise<ImportResponse> {
+    const answer = { merged: 0, contained: 0, kept: 0 };
+    const failures: ImportFailure[] = [];
+    let next = 0;
+    const worker = async (): Promise<void> => {
+      while (next < records.length && !this.#ended) {
+        const index = next++;
+        const result = await this.#importOne(records[index] as ExportedRecord, `records[${index}]`);
+        if (typeof result !== 'string') failures.push({ index, status: result });
+        else if (result === 'kept') answer.kept++;
+        else {
+          answer.merged++;
+          if (result === 'contained') answer.contained++;
+        }
+      }
+    };
+    await Promise.all(Array.from({ length: Math.min(concurrency, records.length) }, worker));
+    return { ...answer, failures: failures.sort((a, b) => a.index - b.index) };
+  }
+
+  /** Never rejects. */
+  async #importOne(record: ExportedRecord, field: string): Promise<ImportResult | 'kept' | ItemStatus> {
+    const { env, metrics, reportIncident, layoutVersion } = this.#deps;
+    const startedMs = env.clock.monotonicMs();
+    const bucketName = record.key?.bucket || 'default';
+    const ended = (known: string, status?: ItemStatus): void => {
+      const seconds = (env.clock.monotonicMs() - startedMs) / 1000;
+      const reason = reasonText(status?.detail?.reason ?? 0);
+      metrics.requestEnded('Import', known, '', codeText(status?.code ?? 0), reason, seconds);
+    };
+    try {
+      const result = await this.#merge(record, bucketName, startedMs);
+      this.#merged.set(bucketName, 1 + (this.#merged.get(bucketName) ?? 0));
+      ended(bucketName);
+      return result;
+    } catch (error) {
+      const told: Attempt = { ...attempt, layoutVersion: layoutVersion() };
+      const status = itemStatusOfError(withPath(error, field), told, reportIncident);
+      ended(this.#deps.buckets.has(bucketName) ? bucketName : '', status);
+      return status;
+    }
+  }
+
+  async #merge(message: ExportedRecord, bucketName: string, nowMs: number): Promise<ImportResult | 'kept'> {
+    const { env, buckets, coordination, operations, openDataTypes, openGroups, isFull } = this.#deps;
+    const { limits } = this.#options;
+    const { rights } = this.#call;
+    const refusal = refusalOf(rights, bucketName) ?? rights?.begin(bucketName);
+    if (refusal !== undefined) throw new OperationError(refusal);
+    const { bucket, recordKey } = namedKey(message.key, buckets, limits);
+    const record = recordOfExport(message, limits);
+    const deadlineMs = nowMs + workMs(Number.POSITIVE_INFINITY, this.#options);
+    if (rights?.isCounted === true) rights.moved(bucketName, recordKey.length + bytesOf(record.versions));
+    if (bucket.conflictPolicy === 'linearizable') {
+      await this.#deps.revisions.pass(revisionOfContext({ clock: record.clock, dots: [], writtenAt: 0 }));
+      const how = {
+        caller: { kind: 'client', rights: undefined },
+        deadlineMs,
+        isRetry: false,
+        fieldPrefix: '',
+      } as const;
+      const nowMicros = env.clock.wallMicros();
+      return await importLinearizable({ bucket, recordKey, record, nowMicros, how, operations });
+    }
+    // Members that run an earlier release can read neither.
+    if (record.state !== undefined || hasClosed(record.clock)) await openDataTypes(deadlineMs);
+    if ((message.key?.group?.length ?? 0) > 0) await openGroups?.(deadlineMs);
+    // Merges of writes that raced may have made it so large.
+    const recordBytesMax = bucket.replication * limits.recordBytesMax;
+    const mayGrow = isFull?.(bucket.name) !== true;
+    return await coordination.import({ bucket, recordKey, record, deadlineMs, recordBytesMax, mayGrow });
+  }
+
+  /** Records the import in the audit log, like every operation of an operator. */
+  #end(outcome: 'done' | 'failed'): void {
+    this.#ended = true;
+    const identity = this.#call.rights?.describe().identity ?? '';
+    const request = { records: Object.fromEntries(this.#merged) };
+    this.#deps.audit?.tell({ event: 'administration', method: 'Import', identity, request, outcome });
+  }
+
+  #fail(failure: Failure): void {
+    this.#end('failed');
+    this.#call.fail(itemStatusOf(failure, { ...attempt, layoutVersion: this.#deps.layoutVersion() }));
+  }
+}
+
+function refusalOf(rights: CallerRights | undefined, bucket: string): Failure | undefined {
+  for (const verb of verbs) {
+    const refusal = rights?.refusal(verb, { kind: 'bucket', bucket });
+    if (refusal !== undefined) return refusal;
+  }
+  return undefined;
+}
+
+function bytesOf(versions: readonly { readonly value: Uint8Array | undefined }[]): number {
+  return versions.reduce((bytes, { value }) => bytes + (value?.length ?? 0), 0);
+}
+
+/** The error with the field's path from the whole message. */
+function withPath(error: unknown, field: string): unknown {
+  if (!(error instanceof OperationError) || error.failure.kind !== 'invalid') return error;
+  return new OperationError({ ...error.failure, field: `${field}.${error.failure.field}` });
+}

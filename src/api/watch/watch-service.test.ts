@@ -1,0 +1,143 @@
+import { crc32 } from 'node:zlib';
+import { status } from '@grpc/grpc-js';
+import { expect, test } from 'vitest';
+import { testBucket } from '../../../test/support/grpc/client-port.ts';
+import { contextTokens } from '../../../test/support/context-tokens.ts';
+import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { passUntil, scriptedHomes } from '../../../test/support/fakes/scripted-replicas.ts';
+import type { StreamingCall } from '../../grpc-server/service.ts';
+import { OperationError } from '../../core/coordinator/failure.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import { recordKeyOf } from '../../core/layout/record-key.ts';
+import { StreamTokens } from '../../core/scan/stream-tokens.ts';
+import { watchTokenForm } from '../../core/watch/resume-point.ts';
+import { digest64 } from '../../env/xxhash.ts';
+import { FollowChanges_Step as Step } from '../../gen/kindred/peer/v1/peer.ts';
+import { GetResponse, GetResponse_State, OperationResult } from '../../gen/kindred/v1/kv.ts';
+import { ErrorReason, KeyRange, Version } from '../../gen/kindred/v1/types.ts';
+import { WatchRequest, type WatchResponse } from '../../gen/kindred/v1/watch.ts';
+import type { KeyOperations } from '../../linearizable/key-operation.ts';
+import { watchService } from './watch-service.ts';
+
+const exact: Bucket = { ...testBucket, conflictPolicy: 'linearizable' };
+const keys = Array.from({ length: 12 }, (_, at) => `k${at}`);
+const valueBytes = 100_000;
+
+/** What the leader of a key answers. */
+const answer: Awaited<ReturnType<KeyOperations['carryOut']>> = {
+  kind: 'forwarded',
+  result: OperationResult.encode(
+    OperationResult.create({
+      result: {
+        $case: 'get',
+        value: GetResponse.create({
+          state: GetResponse_State.STATE_FOUND,
+          versions: [
+            Version.create({
+              body: {
+                $case: 'value',
+                value: { data: Buffer.alloc(valueBytes), contentType: '', metadata: {} },
+              },
+            }),
+          ],
+        }),
+      },
+    }),
+  ).finish(),
+};
+
+/** A client that watches a linearizable bucket in which all keys have changed at once. */
+function watching(carryOut: KeyOperations['carryOut']) {
+  const env = new FakeEnv();
+  const buckets = new Map([[exact.name, exact]]);
+  const told: WatchResponse[] = [];
+  const entries = keys.map((key) => ({
+    key: recordKeyOf(exact.name, Buffer.from(key)),
+    record: new Uint8Array(),
+  }));
+  const service = watchService(
+    {
+      env,
+      buckets,
+      keyOperations: { carryOut },
+      tokens: contextTokens('test'),
+      watchTokens: new StreamTokens(watchTokenForm, Buffer.from('test'), digest64, crc32),
+      watch: scriptedHomes(env, {
+        homes: [['n1']],
+        answer: (_, { step, position }) =>
+          step === Step.STEP_READ && position === 0 ? { position: 12, end: 12, entries } : undefined,
+      }),
+    },
+    { keyBytesMax: 1_024, requestMs: 5_000 },
+  );
+  const end: (() => void)[] = [];
+  const call: Partial<StreamingCall<WatchResponse>> & { cancelled: boolean } = {
+    cancelled: false,
+    onCancel: (then) => void end.push(then),
+    send: (message) => void told.push(message),
+  };
+  const request = WatchRequest.create({ target: { $case: 'range', value: KeyRange.create() } });
+  const run: Promise<void> = service.handlers['watch'](request, call);
+  const leave = async (): Promise<void> => {
+    call.cancelled = true;
+    for (const then of end) then();
+    await run;
+  };
+  return { env, buckets, told, run, leave };
+}
+
+const changesOf = (told: readonly WatchResponse[]): number =>
+  told.reduce((sum, { changes }) => sum + changes.length, 0);
+
+test('large values of linearizable keys come in several messages, and only the last one has a new token', async () => {
+  const { env, told, leave } = watching(async () => answer);
+  await passUntil(env, () => changesOf(told) === keys.length);
+  const parts = told.filter(({ changes }) => changes.length > 0);
+  expect(parts.map(({ changes }) => changes.length)).toEqual([2, 2, 2, 2, 2, 2]);
+  const before = told[told.indexOf(parts[0] as WatchResponse) - 1]?.resumeToken;
+  expect(parts.map(({ resumeToken }) => Buffer.compare(resumeToken, before ?? Buffer.of()) === 0)).toEqual([
+    true,
+    true,
+    true,
+    true,
+    true,
+    false,
+  ]);
+  await leave();
+});
+
+test.each([
+  new OperationError({ kind: 'not-enough-replicas', required: 2, alive: 1 }),
+  new OperationError({ kind: 'expired', outcome: 'not-a-write' }),
+])('a linearizable key that cannot be read ends the watch: %s', async (error) => {
+  const { env, run } = watching(async () => {
+    throw error;
+  });
+  let ended: unknown;
+  run.catch((thrown: unknown) => {
+    ended = thrown;
+  });
+  await passUntil(env, () => ended !== undefined);
+  expect(env.clock.monotonicMs()).toBeGreaterThan(4_000);
+  const detail = expect.objectContaining({ reason: ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS });
+  expect(ended).toMatchObject({ item: { code: status.UNAVAILABLE, detail } });
+});
+
+test('an error of a leader does not end the watch when there is a new cluster map, unless the bucket is gone', async () => {
+  const passing = new OperationError({ kind: 'not-enough-replicas', required: 2, alive: 1 });
+  let reads = 0;
+  const { env, buckets, told, leave } = watching(async () => {
+    buckets.set(exact.name, { ...exact });
+    if (reads++ === 0) throw passing;
+    return answer;
+  });
+  await passUntil(env, () => changesOf(told) === keys.length);
+  await leave();
+  const other = watching(async () => {
+    other.buckets.clear();
+    throw passing;
+  });
+  const gone = expect(other.run).rejects.toMatchObject({ failure: { kind: 'bucket-unknown' } });
+  await passUntil(other.env, () => other.env.clock.monotonicMs() > 1_000);
+  await gone;
+});

@@ -1,0 +1,284 @@
+/** WatchService: tells clients what changes. src/watch decides which homes to follow, and what to do when one is lost. */
+
+import { status } from '@grpc/grpc-js';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { timestampOf } from '../../grpc-server/protobuf-time.ts';
+import { type Service, type StreamingCall, service } from '../../grpc-server/service.ts';
+import { itemStatusOf, StatusError } from '../../grpc-server/status.ts';
+import { keyTarget, rangeTarget, type Target } from '../../core/access/permission.ts';
+import { type ContextTokens, decodeRecord } from '../../core/causality/record-codec.ts';
+import { OperationError } from '../../core/coordinator/failure.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import { splitRecordKey } from '../../core/layout/record-key.ts';
+import type { WatchTokens } from '../../core/watch/resume-point.ts';
+import { crc32 } from '../../env/crc32.ts';
+import type { Env } from '../../env/env.ts';
+import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
+import { type GetResponse, GetResponse_State, Operation, OperationResult } from '../../gen/kindred/v1/kv.ts';
+import { ErrorDetail, ErrorReason, ReadOptions } from '../../gen/kindred/v1/types.ts';
+import {
+  KeyChange,
+  type WatchRequest,
+  type WatchResponse,
+  WatchServiceDefinition,
+} from '../../gen/kindred/v1/watch.ts';
+import type { KeyOperations } from '../../linearizable/key-operation.ts';
+import { runWatch } from '../../watch/watch-run.ts';
+import type { WatchDependencies, WatchMessage } from '../../watch/watcher.ts';
+import { stateAnswer } from '../linearizable/linearizable-reads.ts';
+import type { KeyLimits } from '../key-value/named-key.ts';
+import { getResponseOf } from '../key-value/read-response.ts';
+import { type WatchTarget, watchTarget } from './watch-target.ts';
+
+export interface WatchServiceDependencies {
+  readonly env: Env;
+  readonly watch: WatchDependencies;
+  readonly buckets: ReadonlyMap<string, Bucket>;
+  readonly tokens: ContextTokens;
+  readonly watchTokens: WatchTokens;
+  readonly keyOperations: KeyOperations;
+}
+
+export interface WatchServiceOptions extends KeyLimits {
+  /** How long the leader of a linearizable key is asked for its state. After that the watch ends. */
+  readonly requestMs: number;
+}
+
+/** Limited, because a watch of a range checks every change of the homes that it follows. */
+const rangesMax = 100;
+/** How many linearizable keys one watch reads at the same time, at first and at most. */
+const readsFirst = 4;
+const readsMax = 32;
+/** The approximate size of a message with changes. A single larger change is sent alone. */
+const partBytes = 256 * 1024;
+const retryMs = 200;
+const reading = { condition: undefined, change: undefined, mark: undefined, isRetry: false };
+const attempt = {
+  kind: 'read',
+  hasRequestId: false,
+  isRetry: false,
+  layoutVersion: 0,
+  encodeContext: undefined,
+} as const;
+
+export function watchService(dependencies: WatchServiceDependencies, options: WatchServiceOptions): Service {
+  let ranges = 0;
+  return service(
+    WatchServiceDefinition,
+    {
+      async watch(request, call) {
+        const target = watchTarget(request.target, dependencies.buckets, options);
+        const isRange = target.keys.kind === 'range';
+        if (isRange && ranges >= rangesMax) {
+          const problem = `${rangesMax} ranges are watched through this node, and it watches no more`;
+          throw new OperationError({ kind: 'overloaded', retryAfterMs: 1_000, problem });
+        }
+        if (isRange) ranges++;
+        try {
+          await new ClientWatch(dependencies, options, request, target, call).run();
+        } finally {
+          if (isRange) ranges--;
+        }
+      },
+    },
+    { watch: { verb: 'read', on: ({ target }) => permissionTarget(target) } },
+    { watches: ['Watch'] },
+  );
+}
+
+/** A client that may read only keys with a certain prefix may watch a range if all of its keys have that prefix. */
+function permissionTarget(target: WatchRequest['target']): Target {
+  if (target?.$case !== 'range') return keyTarget(target?.value);
+  return rangeTarget(target.value);
+}
+
+/** What the client knows behind a message. */
+type Known = Pick<WatchResponse, 'completeUntil' | 'resumeToken'>;
+
+interface SizedChange {
+  readonly change: KeyChange;
+  readonly bytes: number;
+}
+
+/** One call. */
+class ClientWatch {
+  readonly #deps: WatchServiceDependencies;
+  readonly #options: WatchServiceOptions;
+  readonly #request: WatchRequest;
+  readonly #target: WatchTarget;
+  readonly #call: StreamingCall<WatchResponse>;
+  readonly #scope: Uint8Array;
+  /** Behind the last message. */
+  #known: Known;
+
+  constructor(
+    dependencies: WatchServiceDependencies,
+    options: WatchServiceOptions,
+    request: WatchRequest,
+    target: WatchTarget,
+    call: StreamingCall<WatchResponse>,
+  ) {
+    this.#deps = dependencies;
+    this.#options = options;
+    this.#request = request;
+    this.#target = target;
+    this.#call = call;
+    this.#scope = dependencies.watchTokens.scopeOf(target.scope);
+    this.#known = { completeUntil: undefined, resumeToken: request.resumeToken };
+  }
+
+  async run(): Promise<void> {
+    const { watch, watchTokens } = this.#deps;
+    const { resumeToken, includeCurrent } = this.#request;
+    const resume =
+      resumeToken.length === 0 ? undefined : watchTokens.decode(resumeToken, this.#scope, 'resume_token');
+    const call = this.#call;
+    const watcher = {
+      get isGone() {
+        return call.cancelled;
+      },
+      onGone: (gone: () => void) => call.onCancel(gone),
+      tell: (message: WatchMessage) => this.#tell(message),
+    };
+    await runWatch(watch, { keys: this.#target.keys, isCurrentWanted: includeCurrent, resume }, watcher);
+  }
+
+  async #tell(message: WatchMessage): Promise<void> {
+    const { entries, isListed, isReplayed, isGap: gap, isSynced: synced, knownUntil, point } = message;
+    let changes: KeyChange[] = [];
+    let length = 0;
+    for await (const read of this.#changesOf(entries))
+      for (const { change, bytes } of read) {
+        if (isListed && change.state?.state === GetResponse_State.STATE_ABSENT) continue;
+        if (length > 0 && length + bytes > partBytes) {
+          // A client that continues from here gets all parts again.
+          await this.#call.send({ changes, gap: false, synced: false, ...this.#known });
+          changes = [];
+          length = 0;
+        }
+        changes.push(isReplayed ? { ...change, replayed: true } : change);
+        length += bytes;
+      }
+    this.#known = {
+      completeUntil: knownUntil === 0 ? undefined : timestampOf(knownUntil),
+      resumeToken: this.#deps.watchTokens.encode(point, this.#scope),
+    };
+    await this.#call.send({ changes, gap, synced, ...this.#known });
+  }
+
+  /** The bucket as it is now. Throws OperationError if it is gone, or if another kind of bucket has its name. */
+  get #bucket(): Bucket {
+    const { name, conflictPolicy } = this.#target.bucket;
+    const bucket = this.#deps.buckets.get(name);
+    if (bucket === undefined || isLinearizable(bucket) !== isLinearizable({ conflictPolicy }))
+      throw new OperationError({ kind: 'bucket-unknown', bucket: name });
+    return bucket;
+  }
+
+  /** Large values of linearizable keys are read a few at a time, because the node holds them until the client takes them. */
+  async *#changesOf(entries: readonly RangeEntry[]): AsyncGenerator<readonly SizedChange[], void, undefined> {
+    if (!isLinearizable(this.#bucket)) {
+      yield entries.map(({ key, record }) => ({
+        change: changeOf(key, this.#stateOf(key, record)),
+        bytes: key.length + record.length,
+      }));
+      return;
+    }
+    let width = readsFirst;
+    for (let from = 0; from < entries.length; ) {
+      const keys = entries.slice(from, from + width).map(({ key }) => key);
+      from += keys.length;
+      const states = await Promise.all(keys.map((key) => this.#readLed(key)));
+      const read = states.flatMap((state, at) => {
+        if (state === undefined) return [];
+        const change = changeOf(keys[at] as Uint8Array, state);
+        return [{ change, bytes: encodeMessage(KeyChange, change).length }];
+      });
+      yield read;
+      const length = read.reduce((sum, { bytes }) => sum + bytes, 0);
+      width = length < partBytes / 2 ? Math.min(readsMax, width * 2) : Math.max(1, width >> 1);
+    }
+  }
+
+  #stateOf(recordKey: Uint8Array, record: Uint8Array): GetResponse {
+    const { env, tokens } = this.#deps;
+    const { omitData } = this.#request;
+    const view = {
+      recordKey,
+      nowMicros: env.clock.wallMicros(),
+      onConflict: 'return-all',
+      omitData,
+    } as const;
+    return getResponseOf(
+      record.length === 0 ? undefined : decodeRecord(record, crc32),
+      undefined,
+      view,
+      tokens,
+    );
+  }
+
+  /**
+   * A home may have stored a write that no majority will ever store. The leader knows, and it waits for writes under way, so the
+   * watch misses none that this home has stored already. `undefined`: the client is gone. Throws StatusError or OperationError if
+   * the key cannot be read.
+   */
+  async #readLed(recordKey: Uint8Array): Promise<GetResponse | undefined> {
+    const { env, keyOperations, tokens } = this.#deps;
+    const { omitData } = this.#request;
+    const options = omitData ? ReadOptions.create({ omitData }) : undefined;
+    const value = { key: splitRecordKey(recordKey), options };
+    const untilMs = env.clock.monotonicMs() + this.#options.requestMs;
+    while (!this.#call.cancelled) {
+      const bucket = this.#bucket;
+      try {
+        const result = await keyOperations.carryOut({
+          bucket,
+          recordKey,
+          request: reading,
+          deadlineMs: untilMs,
+          encodeForwarded: () =>
+            encodeMessage(Operation, { id: 0, op: { $case: 'get', value }, timeout: undefined }),
+          passedOn: undefined,
+          isLeaderNeeded: true,
+        });
+        if (result.kind === 'forwarded') return answerOfLeader(result.result);
+        if (result.kind === 'written') throw new Error('assertion failed: a read writes nothing');
+        return stateAnswer(result.state, result.report, omitData, { bucket, recordKey }, { tokens });
+      } catch (error) {
+        // Too few replicas are up, or the leader has just changed.
+        if (!(error instanceof OperationError || error instanceof StatusError)) throw error;
+        if (env.clock.monotonicMs() + retryMs >= untilMs) throw unreadable(error);
+        await new Promise<void>((resolve) => env.timers.after(retryMs, resolve));
+      }
+    }
+    return undefined;
+  }
+}
+
+function isLinearizable({ conflictPolicy }: Pick<Bucket, 'conflictPolicy'>): boolean {
+  return conflictPolicy === 'linearizable';
+}
+
+function changeOf(recordKey: Uint8Array, state: GetResponse): KeyChange {
+  return { key: splitRecordKey(recordKey), state: { ...state, report: undefined }, replayed: false };
+}
+
+/**
+ * Ends the watch. A leader that finds no majority in time only says that the time is over. The client should continue elsewhere,
+ * or later.
+ */
+function unreadable(error: OperationError | StatusError): StatusError {
+  const item = error instanceof StatusError ? error.item : itemStatusOf(error.failure, attempt);
+  if (item.code !== status.DEADLINE_EXCEEDED) return new StatusError(item);
+  const reason = ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS;
+  const detail = ErrorDetail.create({ ...item.detail, reason, safeToRetry: true });
+  return new StatusError({ ...item, code: status.UNAVAILABLE, detail });
+}
+
+/** Throws StatusError when the read failed there. */
+function answerOfLeader(bytes: Uint8Array): GetResponse {
+  const { status: item, result } = OperationResult.decode(bytes);
+  if (item !== undefined && item.code !== 0) throw new StatusError(item);
+  if (result?.$case !== 'get') throw new Error(`a get was answered with ${result?.$case ?? 'nothing'}`);
+  return result.value;
+}

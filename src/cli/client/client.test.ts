@@ -1,0 +1,39 @@
+import { Status as Code, ServerError } from 'nice-grpc';
+import { expect, test } from 'vitest';
+import { failureOf, found, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
+import { ErrorReason, WriteOutcome } from '../../gen/kindred/v1/types.ts';
+
+const { node, run } = useScriptedNode();
+
+test('the server knows the deadline, and a read that exceeds it failed', async () => {
+  node.hangs = true;
+  const result = await run(['get', 'k', '--timeout', '200ms', '--json']);
+  expect(result.code).toBe(1);
+  // "no answer within" is the client's own word, for servers that stay silent even after it.
+  expect(result.json()).toMatchObject({
+    error: { code: 'DEADLINE_EXCEEDED', outcome: 'not-a-write', message: 'Deadline exceeded' },
+  });
+});
+
+test('an node.endpoint that cannot be reached is passed over, for reads and for writes', async () => {
+  node.answers.get = () => found('hi');
+  expect((await run(['get', 'k', '-e', `127.0.0.1:1,${node.endpoint}`])).out).toBe('hi');
+  expect((await run(['put', 'k', 'v', '-e', '127.0.0.1:1', '-e', node.endpoint])).code).toBe(0);
+  expect(node.asked.puts).toHaveLength(1);
+});
+
+test('once an attempt may have happened, a later refusal does not make it definite', async () => {
+  node.failure = () => {
+    node.failure = failureOf(Code.UNAVAILABLE, 'too few', {
+      reason: ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,
+      writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
+    });
+    throw new ServerError(Code.UNAVAILABLE, 'connection dropped');
+  };
+  const alias = node.endpoint.replace('127.0.0.1', 'localhost');
+  const result = await run(['put', 'k', 'v', '-e', `${node.endpoint},${alias}`]);
+  expect(node.asked.puts).toHaveLength(2);
+  expect(node.asked.puts[0]?.options?.requestId).toEqual(node.asked.puts[1]?.options?.requestId);
+  expect(result.code).toBe(3);
+  expect(result.err).toContain('UNKNOWN');
+});

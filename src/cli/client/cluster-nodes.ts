@@ -1,0 +1,87 @@
+/** For commands that call every node of a cluster: finds the nodes, and calls each. */
+
+import type { Command } from 'commander';
+import { type NodeState, nodeStateToJSON, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
+import type { ClusterClient, Node } from './client.ts';
+import { CallFailure } from './failure.ts';
+import { UsageError } from '../output/terminal.ts';
+
+/** A node that can be asked. */
+export interface ClusterNode {
+  readonly id: string;
+  /** Where clients reach it. */
+  readonly address: string;
+}
+
+/** What a node answered, or why it did not. */
+export type NodeAnswer<Answer> =
+  | { readonly kind: 'answer'; readonly node: ClusterNode; readonly answer: Answer }
+  | { readonly kind: 'failure'; readonly node: ClusterNode; readonly failure: CallFailure };
+
+/** Nodes that are asked at the same time. */
+const askedAtOnceMax = 16;
+
+/** Adds the option that chooses nodes. */
+export function addNodeOption(command: Command): Command {
+  return command.option('--node <ids>', 'comma-separated IDs of the nodes to include (default: all)');
+}
+
+/** The nodes of the cluster, or those of them that `chosen` names. Throws CallFailure, or UsageError for a name that no node has. */
+export async function clusterNodes(
+  client: ClusterClient,
+  chosen: string | undefined,
+): Promise<readonly ClusterNode[]> {
+  const { topology } = await client.read((node) =>
+    node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false }),
+  );
+  const all = (topology?.nodes ?? []).map(({ id, address }) => ({ id, address }));
+  if (chosen === undefined) return all;
+  return [...new Set(chosen.split(',').map((id) => id.trim()))].map((id) => {
+    const node = all.find((one) => one.id === id);
+    if (node !== undefined) return node;
+    throw new UsageError(`--node: there is no "${id}", only ${all.map((one) => one.id).join(', ')}`);
+  });
+}
+
+/** How the first node that answers sees each member: `up`, `suspect` or `failed`, by id. Throws CallFailure. */
+export async function livenessOfMembers(client: ClusterClient): Promise<ReadonlyMap<string, string>> {
+  const { topology } = await client.read((node) =>
+    node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false }),
+  );
+  return new Map((topology?.nodes ?? []).map(({ id, state }) => [id, nodeStateText(state)]));
+}
+
+/** Calls each of the nodes, some at a time, and gives their answers in the same order. */
+export async function askNodes<Answer>(
+  client: ClusterClient,
+  nodes: readonly ClusterNode[],
+  ask: (node: Node) => Promise<Answer>,
+): Promise<readonly NodeAnswer<Answer>[]> {
+  const answers: NodeAnswer<Answer>[] = [];
+  for (let from = 0; from < nodes.length; from += askedAtOnceMax) {
+    const some = nodes.slice(from, from + askedAtOnceMax);
+    answers.push(...(await Promise.all(some.map((node) => askNode(client, node, ask)))));
+  }
+  return answers;
+}
+
+async function askNode<Answer>(
+  client: ClusterClient,
+  node: ClusterNode,
+  ask: (node: Node) => Promise<Answer>,
+): Promise<NodeAnswer<Answer>> {
+  try {
+    const answer = await client.at(node.address, false, ask);
+    return { kind: 'answer', node, answer };
+  } catch (error) {
+    if (error instanceof CallFailure) return { kind: 'failure', node, failure: error };
+    throw error;
+  }
+}
+
+/** `up`, `suspect`, `failed`. */
+export function nodeStateText(state: NodeState): string {
+  return nodeStateToJSON(state)
+    .replace(/^NODE_STATE_/, '')
+    .toLowerCase();
+}

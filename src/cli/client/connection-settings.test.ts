@@ -1,0 +1,186 @@
+/** Commands over TLS: where they find their certificates, and what they say when a connection does not come about. */
+
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterEach, beforeAll, expect, test } from 'vitest';
+import { type ClientPort, startClientPort } from '../../../test/support/grpc/client-port.ts';
+import { type CommandResult, runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
+import { type SecureClientPort, startSecureClientPort } from '../../../test/support/tls/secure-client-port.ts';
+import { TestAuthority, TestCredentials } from '../../../test/support/tls/test-authority.ts';
+import type { GateOptions } from '../../tls/gate.ts';
+import type { KeyPair } from '../../tls/issue-certificate.ts';
+import { connectionSettings } from './connection-settings.ts';
+
+let authority: TestAuthority;
+let alice: KeyPair;
+beforeAll(async () => {
+  authority = await TestAuthority.create();
+  alice = await authority.issue('client', 'alice');
+});
+
+const cleanups: (() => unknown)[] = [];
+afterEach(async () => {
+  for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
+});
+
+async function start(rules: Partial<GateOptions> = {}, own?: KeyPair): Promise<SecureClientPort> {
+  const port = await startSecureClientPort(authority, rules, {}, own);
+  cleanups.push(() => port.stop());
+  return port;
+}
+
+/** The files of a client. */
+function filesOf(
+  pair: KeyPair,
+  ca = authority.certificate,
+): Record<'ca' | 'cert' | 'key' | 'folder', string> {
+  const credentials = new TestCredentials();
+  cleanups.push(() => credentials.remove());
+  credentials.write(pair, ca);
+  const { certificate, key, ca: trusted } = credentials.files;
+  return { ca: trusted as string, cert: certificate, key, folder: credentials.folder };
+}
+
+const put = (
+  port: ClientPort,
+  args: string[],
+  environment: Record<string, string> = {},
+): Promise<CommandResult> => runCommandLine(port.address, ['put', 'k', 'v', ...args], { environment });
+
+test('certificates come from flags or the environment', async () => {
+  const port = await start({ certificates: 'required' });
+  const { ca, cert, key } = filesOf(alice);
+  expect(await put(port, ['--ca', ca, '--cert', cert, '--key', key])).toMatchObject({ code: 0, err: '' });
+  expect(await put(port, [], { KINDRED_CA: ca, KINDRED_CERT: cert, KINDRED_KEY: key })).toMatchObject({
+    code: 0,
+  });
+  expect(
+    await runCommandLine(port.address, [
+      'bench',
+      '--duration',
+      '50ms',
+      '--pipeline',
+      '--ca',
+      ca,
+      '--cert',
+      cert,
+      '--key',
+      key,
+    ]),
+  ).toMatchObject({ code: 0 });
+  expect(await put(port, ['--ca', ca])).toMatchObject({
+    code: 1,
+    err: expect.stringMatching(/this port asks for a certificate.*--cert.*UNAUTHENTICATED(.|\n)*NOT APPLIED/),
+  });
+});
+
+test('a file has clusters by name', async () => {
+  const port = await start({ certificates: 'required' });
+  const { folder } = filesOf(alice);
+  const clusters = { shop: { endpoints: [port.address], ca: 'ca.crt', cert: 'tls.crt', key: 'tls.key' } };
+  const path = join(folder, 'kindred', 'clusters.yaml');
+  mkdirSync(join(folder, 'kindred'));
+  const write = (content: unknown): void => writeFileSync(path, JSON.stringify(content));
+  const own = { shop: { ...clusters.shop, ca: '../ca.crt', cert: '../tls.crt', key: '../tls.key' } };
+  write({ clusters: own });
+  const home = { XDG_CONFIG_HOME: folder };
+  // Something else listens where the environment says.
+  const elsewhere = (args: string[], environment: Record<string, string> = {}): Promise<CommandResult> =>
+    runCommandLine('127.0.0.1:1', ['put', 'k', 'v', ...args], { environment: { ...home, ...environment } });
+  expect(await elsewhere(['--cluster', 'shop'])).toMatchObject({ code: 0, err: '' });
+  expect(await elsewhere([], { KINDRED_CLUSTER: 'shop', KINDRED_ENDPOINT: '' })).toMatchObject({ code: 0 });
+  write({ default: 'shop', clusters: own });
+  expect(await elsewhere([], { KINDRED_ENDPOINT: '' })).toMatchObject({ code: 0 });
+  // The default is not mixed with what somebody names.
+  expect(await elsewhere([])).toMatchObject({ code: 1, err: expect.stringContaining('connection refused') });
+  expect(await elsewhere(['--cluster', 'ship'])).toMatchObject({
+    code: 2,
+    err: expect.stringMatching(/clusters\.yaml has no cluster "ship", but shop/),
+  });
+  write({ clusters: { shop: { endpoint: 'x' } } });
+  expect(await elsewhere(['--cluster', 'shop'])).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('clusters.shop'),
+  });
+  expect(await elsewhere(['--cluster', 'shop'], { KINDRED_CLUSTERS: '/nowhere' })).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('there is no file /nowhere'),
+  });
+});
+
+test('a token is for the default cluster, and does not lead away from it', async () => {
+  const { folder, ca } = filesOf(alice);
+  const path = join(folder, 'clusters.yaml');
+  const shop = { endpoints: ['127.0.0.1:7999'], ca, token: 'of-the-file' };
+  writeFileSync(path, JSON.stringify({ default: 'shop', clusters: { shop } }));
+  const environment = { KINDRED_CLUSTERS: path };
+  const found = { endpoints: shop.endpoints, tls: { ca: authority.certificate } };
+  for (const [flags, variables, token] of [
+    [{}, {}, 'of-the-file'],
+    [{}, { KINDRED_TOKEN: 'mine' }, 'mine'],
+    [{ token: 'mine' }, {}, 'mine'],
+  ] as const) {
+    const settings = await connectionSettings({ endpoint: [], ...flags }, { ...environment, ...variables });
+    expect({ ...settings, token: settings.token?.() }).toMatchObject({ ...found, token });
+  }
+});
+
+test('files that cannot be used are wrong usage', async () => {
+  const port = await start();
+  const { ca, cert, key } = filesOf(alice);
+  for (const [args, message] of [
+    [['--cert', cert], /--cert and --key go together/],
+    [['--ca', '/nowhere'], /--ca: ENOENT/],
+    [['--ca', key], /holds no certificate in PEM form/],
+  ] as const) {
+    const result = await put(port, [...args]);
+    expect(result.err).toMatch(message);
+    expect(result.code).toBe(2);
+  }
+  expect(await put(port, ['--ca', ca])).toMatchObject({ code: 0 });
+});
+
+test('a failure names its cause', async () => {
+  const stranger = await TestAuthority.create();
+  const { ca } = filesOf(alice);
+  const foreign = filesOf(alice, stranger.certificate).ca;
+  const expired = await authority.issue('node', 'n1', { from: -10, until: -1 });
+  const early = await authority.issue('node', 'n1', { from: 1, until: 2 });
+  const elsewhere = await authority.issue('node', 'n1', { hosts: ['n1.example.com'] });
+  const plain = await startClientPort();
+  cleanups.push(() => plain.stop());
+  const cases: [ClientPort, string[], RegExp][] = [
+    [await start(), [], /this port takes TLS only, and the connection is plain text.*--ca/],
+    [plain, ['--ca', ca], /the port speaks plain text, and not TLS: leave --ca/],
+    [
+      await start(),
+      ['--ca', foreign],
+      /the certificate of the node is signed by an authority that is not trusted here.*--ca/,
+    ],
+    [await start(), ['--ca', 'system'], /is signed by an authority that is not trusted here/],
+    [await start({}, expired), ['--ca', ca], /the certificate of the node has expired/],
+    [
+      await start({}, early),
+      ['--ca', ca],
+      /the certificate of the node is not valid yet.*compare the clocks/,
+    ],
+    [
+      await start({}, elsewhere),
+      ['--ca', ca],
+      /is for n1\.example\.com, and not for 127\.0\.0\.1: name the node/,
+    ],
+    [await start({}, alice), ['--ca', ca], /was made for another use: make one with "kindred certs node/],
+  ];
+  for (const [port, args, message] of cases) {
+    const result = await put(port, args);
+    expect(result.err).toMatch(message);
+    expect(result.err).toMatch(/NOT APPLIED/);
+    expect(result.err).not.toMatch(/try again|is a node running/);
+    expect(result.code).toBe(1);
+    expect(port.coordination.writes).toBe(0);
+  }
+  // That another node is down says less.
+  const port = await start({}, expired);
+  const either = await put(port, ['--ca', ca, '-e', `${port.address},127.0.0.1:1`]);
+  expect(either.err).toMatch(/the certificate of the node has expired/);
+});

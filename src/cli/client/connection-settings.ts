@@ -1,0 +1,224 @@
+/**
+ * Where a command connects to, and with which certificates: from its flags, from the environment, or from a file with named clusters, as
+ * kubectl has one. (It calls them contexts. Here a context is what a client has seen of a key.)
+ */
+
+import type { X509Certificate } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+import { readTextFile } from '../../config/text-file.ts';
+import { checkPrivateKey, firstCertificateIn, normalizePem } from '../../tls/pem.ts';
+import { parseEndpoints } from './client.ts';
+import { expandHome } from '../home-path.ts';
+import type { ClientTls } from './secure-socket.ts';
+import { type Terminal, UsageError } from '../output/terminal.ts';
+import { type TokenSource, tokenSource } from './token-source.ts';
+
+/** Flags of every command that talks to a cluster. */
+export interface TargetFlags {
+  readonly endpoint: readonly string[];
+  readonly cluster?: string;
+  readonly ca?: string;
+  readonly cert?: string;
+  readonly key?: string;
+  readonly token?: string;
+}
+
+export interface ConnectionSettings {
+  readonly endpoints: readonly string[];
+  /** `undefined`: plain text. */
+  readonly tls: ClientTls | undefined;
+  /** Sent with every call. */
+  readonly token: TokenSource | undefined;
+  /** Finds a cluster in the clusters file that has TLS settings for this endpoint. */
+  readonly secureClusterAt: (endpoint: string) => Promise<string | undefined>;
+}
+
+/** One cluster of the file. Paths in it begin at the folder of the file. */
+interface NamedCluster {
+  readonly endpoints?: readonly string[];
+  readonly ca?: string;
+  readonly cert?: string;
+  readonly key?: string;
+  readonly token?: string;
+}
+
+interface ClustersFile {
+  /** The cluster of commands that name none. */
+  readonly default?: string;
+  readonly clusters: Readonly<Record<string, NamedCluster>>;
+}
+
+const fileNames = ['ca', 'cert', 'key'] as const;
+/** Stands for the authorities that this machine trusts, for nodes with public certificates. */
+const systemAuthorities = 'system';
+
+/** The settings of a command. Throws UsageError when a file cannot be used. */
+export async function connectionSettings(
+  flags: TargetFlags,
+  environment: Terminal['environment'],
+): Promise<ConnectionSettings> {
+  const said = (name: string): string | undefined => environment[name] || undefined;
+  const named = flags.cluster ?? said('KINDRED_CLUSTER');
+  // A cluster that the command line names is not mixed with another one of the environment.
+  const usesEnvironment = flags.cluster === undefined;
+  const endpoint = usesEnvironment ? said('KINDRED_ENDPOINT') : undefined;
+  const files = Object.fromEntries(
+    fileNames.map((name) => [
+      name,
+      flags[name] ?? (usesEnvironment ? said(`KINDRED_${name.toUpperCase()}`) : undefined),
+    ]),
+  ) as Pick<TargetFlags, (typeof fileNames)[number]>;
+  const token = flags.token ?? (usesEnvironment ? said('KINDRED_TOKEN') : undefined);
+  // A token says who calls, and not where the cluster is.
+  const saysNothing =
+    flags.endpoint.length === 0 &&
+    endpoint === undefined &&
+    fileNames.every((name) => files[name] === undefined);
+  const cluster = named !== undefined || saysNothing ? await namedCluster(named, environment) : undefined;
+  const endpoints = parseEndpoints(flags.endpoint, endpoint ?? cluster?.endpoints?.join(','));
+  const tls = readTls({ ...cluster, ...withoutUndefined(files) });
+  const chosenToken = token ?? cluster?.token;
+  return {
+    endpoints,
+    tls,
+    token: chosenToken === undefined ? undefined : tokenSource(chosenToken),
+    secureClusterAt: (at) => secureClusterAt(at, environment),
+  };
+}
+
+async function secureClusterAt(
+  endpoint: string,
+  environment: Terminal['environment'],
+): Promise<string | undefined> {
+  // The result only adds advice to another error, which a missing or invalid file must not hide.
+  const file = await readClusters(clustersPath(environment)).catch(() => undefined);
+  return Object.entries(file?.clusters ?? {}).find(
+    ([, { endpoints, ca, cert }]) => endpoints?.includes(endpoint) && (ca ?? cert) !== undefined,
+  )?.[0];
+}
+
+/** The cluster of this name, or the default one. */
+async function namedCluster(
+  name: string | undefined,
+  environment: Terminal['environment'],
+): Promise<NamedCluster | undefined> {
+  const path = clustersPath(environment);
+  if (!existsSync(path)) {
+    if (name !== undefined)
+      throw new UsageError(`there is no cluster "${name}", because there is no file ${path}`);
+    if (!environment['KINDRED_CLUSTERS']) return undefined;
+    throw new UsageError(
+      `KINDRED_CLUSTERS names ${path}, which does not exist; correct or unset the variable`,
+    );
+  }
+  const { clusters, default: usual } = await readClusters(path);
+  const chosen = name ?? usual;
+  if (chosen === undefined) return undefined;
+  const cluster = Object.hasOwn(clusters, chosen) ? clusters[chosen] : undefined;
+  if (cluster === undefined) {
+    throw new UsageError(
+      `${path} has no cluster "${chosen}", but ${Object.keys(clusters).join(', ') || 'none'}`,
+    );
+  }
+  const own = fileNames.flatMap((file) => {
+    const value = cluster[file];
+    if (value === undefined || value === systemAuthorities) return [];
+    return [[file, resolve(dirname(path), expandHome(value))]];
+  });
+  const token = cluster.token?.startsWith('@')
+    ? `@${resolve(dirname(path), expandHome(cluster.token.slice(1)))}`
+    : cluster.token;
+  return { ...cluster, ...Object.fromEntries(own), ...(token !== undefined && { token }) };
+}
+
+function clustersPath(environment: Terminal['environment']): string {
+  const named = environment['KINDRED_CLUSTERS'];
+  if (named) return expandHome(named);
+  return resolve(environment['XDG_CONFIG_HOME'] || expandHome('~/.config'), 'kindred', 'clusters.yaml');
+}
+
+async function readClusters(path: string): Promise<ClustersFile> {
+  // Loaded only for this, because most commands have no such file.
+  const [{ parse }, z, { invisibleCause }] = await Promise.all([
+    import('yaml'),
+    import('zod'),
+    import('../../config/config-file.ts'),
+  ]);
+  const text = z.string().min(1);
+  const form = z.strictObject({
+    default: text.optional(),
+    clusters: z.record(
+      text,
+      z.strictObject({
+        endpoints: z.array(text).min(1).optional(),
+        ca: text.optional(),
+        cert: text.optional(),
+        key: text.optional(),
+        token: text.optional(),
+      }),
+    ),
+  });
+  let yaml = '';
+  let content: unknown;
+  try {
+    yaml = readTextFile(path);
+    content = parse(yaml);
+  } catch (cause) {
+    throw new UsageError(
+      invisibleCause(path, yaml) ?? `${path} cannot be read: ${(cause as Error).message}`,
+      { cause },
+    );
+  }
+  if (content === null)
+    throw new UsageError(`${path} is empty; add a "clusters" section, or remove the file`);
+  const checked = form.safeParse(content);
+  if (checked.success) return checked.data as ClustersFile;
+  const problems = checked.error.issues.map(
+    ({ path: at, message }) => `${at.join('.') || 'the file'}: ${message}`,
+  );
+  throw new UsageError(invisibleCause(path, yaml) ?? `${path}: ${problems.join('; ')}`);
+}
+
+function readTls({ ca, cert, key }: NamedCluster): ClientTls | undefined {
+  if (ca === undefined && cert === undefined && key === undefined) return undefined;
+  if ((cert === undefined) !== (key === undefined)) {
+    throw new UsageError('--cert and --key go together: the certificate of this client, and its private key');
+  }
+  const authorities =
+    ca === undefined || ca === systemAuthorities ? undefined : readCertificates(ca, '--ca').text;
+  if (cert === undefined || key === undefined) return { ca: authorities, cert: undefined, key: undefined };
+  const own = readCertificates(cert, '--cert');
+  return forFlag('--key', () => {
+    const text = readPem(key);
+    checkPrivateKey(own.first, text, { certificate: cert, key });
+    return { ca: authorities, cert: own.text, key: text };
+  });
+}
+
+function readCertificates(
+  path: string,
+  flag: string,
+): { readonly text: string; readonly first: X509Certificate } {
+  return forFlag(flag, () => {
+    const text = readPem(path);
+    return { text, first: firstCertificateIn(text, path) };
+  });
+}
+
+function readPem(path: string): string {
+  return normalizePem(readTextFile(expandHome(path)));
+}
+
+/** Reports any error of `read` as a usage error of the flag. */
+function forFlag<Result>(flag: string, read: () => Result): Result {
+  try {
+    return read();
+  } catch (cause) {
+    throw new UsageError(`${flag}: ${(cause as Error).message}`, { cause });
+  }
+}
+
+function withoutUndefined(files: NamedCluster): NamedCluster {
+  return Object.fromEntries(Object.entries(files).filter(([, value]) => value !== undefined));
+}

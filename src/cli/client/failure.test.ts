@@ -1,0 +1,189 @@
+import { once } from 'node:events';
+import { createServer as createHttpServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { Status as Code, ServerError } from 'nice-grpc';
+import { expect, test, vi } from 'vitest';
+import { failureOf, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
+import { type ErrorDetail, ErrorReason, errorReasonFromJSON, WriteOutcome } from '../../gen/kindred/v1/types.ts';
+
+const { node, run } = useScriptedNode();
+
+test('a definite failure tells that nothing was written, why, and what to do', async () => {
+  node.failure = failureOf(Code.UNAVAILABLE, '1 is up: accept a weaker level', {
+    reason: ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,
+    writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
+    safeToRetry: true,
+    required: 2,
+    alive: 1,
+  });
+  const result = await run(['put', 'k', 'v']);
+  expect(result.code).toBe(1);
+  expect(result.err).toContain('1 is up: accept a weaker level [UNAVAILABLE, NOT_ENOUGH_REPLICAS');
+  expect(result.err).toContain('2 needed, 1 up');
+  expect(result.err).toContain('NOT APPLIED');
+  expect(result.err).toContain('--level one');
+});
+
+test('an unknown outcome is exit code 3, with the request id that makes a retry safe', async () => {
+  node.failure = failureOf(Code.DEADLINE_EXCEEDED, '1 of 2 answered in time', {
+    reason: ErrorReason.ERROR_REASON_QUORUM_TIMEOUT,
+    writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN,
+    required: 2,
+    alive: 3,
+    answered: 1,
+    failures: [{ nodeId: 'n3', reason: ErrorReason.ERROR_REASON_QUORUM_TIMEOUT }],
+  });
+  const text = await run(['put', 'k', 'v']);
+  const id = Buffer.from(node.asked.puts[0]?.options?.requestId ?? []).toString('hex');
+  expect(text.code).toBe(3);
+  expect(text.err).toContain('UNKNOWN');
+  expect(text.err).toContain(`--request-id ${id}`);
+  expect(text.err).toContain('n3: QUORUM_TIMEOUT');
+  const json = await run(['delete', 'k', '--json']);
+  expect(json.code).toBe(3);
+  expect(json.json()).toMatchObject({
+    error: {
+      code: 'DEADLINE_EXCEEDED',
+      reason: 'QUORUM_TIMEOUT',
+      outcome: 'unknown',
+      answered: 1,
+      safeToRetry: false,
+    },
+  });
+});
+
+test.each([
+  [Code.ABORTED, ErrorReason.ERROR_REASON_STORAGE_FAILED],
+  [Code.ABORTED, ErrorReason.ERROR_REASON_DISK_FULL],
+  [Code.UNAVAILABLE, ErrorReason.ERROR_REASON_NODE_DRAINING],
+])('whatever made the outcome unknown (%i, %i), the request id is told', async (code, reason) => {
+  node.failure = failureOf(code, 'it failed', { reason, writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN });
+  const result = await run(['put', 'k', 'v']);
+  const id = Buffer.from(node.asked.puts[0]?.options?.requestId ?? []).toString('hex');
+  expect(result.code).toBe(3);
+  expect(result.err).toContain(`--request-id ${id}`);
+});
+
+test('failures name what is on the command line, not the fields of requests', async () => {
+  const detail = { reason: ErrorReason.ERROR_REASON_INVALID_REQUEST, field: 'options.replicas' };
+  node.failure = failureOf(Code.INVALID_ARGUMENT, 'options.replicas: must be 1 to 3', detail);
+  const { err } = await run(['get', 'k', '--replicas', '9']);
+  expect(err).toContain('error: --replicas: must be 1 to 3');
+  expect(err).toContain('what to do: correct --replicas');
+  const reason = ErrorReason.ERROR_REASON_BUCKET_UNKNOWN;
+  node.failure = failureOf(Code.NOT_FOUND, 'no bucket "b": name one of ListBuckets, or add it', { reason });
+  const unknown = await run(['get', 'k']);
+  expect(unknown.err).toContain('error: no bucket "b" [');
+  expect(unknown.err).toContain('kindred buckets');
+});
+
+test('a port that is no client port is called so', async () => {
+  const http = createHttpServer().listen(0, '127.0.0.1');
+  await once(http, 'listening');
+  try {
+    const { port } = http.address() as AddressInfo;
+    const result = await run(['put', 'k', 'v', '-e', `127.0.0.1:${port}`]);
+    expect(result.code).toBe(1);
+    expect(result.err).toContain(`127.0.0.1:${port} is not a client port`);
+    expect(result.err).not.toContain('Resolution note');
+  } finally {
+    http.close();
+  }
+  node.failure = () => {
+    throw new ServerError(
+      Code.UNIMPLEMENTED,
+      'The peer port does not implement /kindred.v1.KeyValueService/Put',
+    );
+  };
+  expect((await run(['put', 'k', 'v'])).err).toContain(`${node.endpoint} is not a client port`);
+});
+
+test('a failure without a detail is not called "not applied" unless nothing can have been sent', async () => {
+  node.failure = () => {
+    throw new ServerError(Code.UNAVAILABLE, 'proxy lost its upstream');
+  };
+  expect((await run(['put', 'k', 'v'])).code).toBe(3);
+  expect((await run(['get', 'k'])).code).toBe(1);
+  const refused = await run(['put', 'k', 'v', '-e', '127.0.0.1:1']);
+  expect(refused.code).toBe(1);
+  expect(refused.err).toContain('NOT APPLIED');
+  expect(refused.err).toContain('error: connection refused [UNAVAILABLE, CONNECTION; 127.0.0.1:1]');
+  expect(refused.err).toContain('is a node running at 127.0.0.1:1?');
+});
+
+test('a call that went through a proxy says so, and how to go without', async () => {
+  vi.stubEnv('http_proxy', 'http://127.0.0.1:1');
+  vi.stubEnv('no_proxy', '');
+  try {
+    const { code, err } = await run(['get', 'k', '-e', '127.0.0.1:2']);
+    expect(code).toBe(1);
+    expect(err).toContain('(through the proxy 127.0.0.1:1 of $http_proxy)');
+    expect(err).toContain('what to do: the call went through the HTTP proxy of $http_proxy.');
+    expect(err).toContain('export no_proxy=127.0.0.1\n');
+    vi.stubEnv('no_proxy', 'example.com,127.0.0.1');
+    expect((await run(['get', 'k', '-e', '127.0.0.1:2'])).err).toContain('is a node running at 127.0.0.1:2?');
+  } finally {
+    vi.unstubAllEnvs();
+  }
+});
+
+test('suggested commands reach the same key', async () => {
+  const reason = ErrorReason.ERROR_REASON_CONFLICT;
+  node.failure = failureOf(Code.ABORTED, 'two versions', { reason });
+  const { err } = await run(['get', "ann's cart", '--bucket', 'carts', '--on-conflict', 'fail']);
+  expect(err).toContain(`merge the versions: kindred resolve 'ann'\\''s cart' --bucket carts\n`);
+});
+
+test('a node without the method is reported as an earlier release', async () => {
+  node.failure = () => {
+    throw new ServerError(Code.UNIMPLEMENTED, 'The server does not implement the method');
+  };
+  expect((await run(['update', 'k', '--count', '1'])).err).toContain(
+    'what to do: that node runs an earlier release',
+  );
+});
+
+test.each<[string, Code, string, Partial<ErrorDetail>, RegExp | undefined]>([
+  ['TYPE_MISMATCH', Code.FAILED_PRECONDITION, '', {}, /first: kindred delete k --bucket b$/],
+  [
+    'CONFLICT',
+    Code.FAILED_PRECONDITION,
+    'written to since the context was read',
+    {},
+    /^read the current value/,
+  ],
+  ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'accept a weaker level', { alive: 0 }, /and start them$/],
+  ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'needs a majority', { alive: 1 }, /and start them$/],
+  ['CONTEXT_NOT_REACHED', Code.UNAVAILABLE, '', {}, /^see which nodes are down/],
+  ['NOT_READY', Code.FAILED_PRECONDITION, '', {}, /up and upgraded/],
+  ['OPERATION_RUNNING', Code.FAILED_PRECONDITION, '', {}, /kindred repair --cancel$/],
+  ['OPERATION_UNKNOWN', Code.NOT_FOUND, '', {}, undefined],
+  ['WRITER_EXPIRED', Code.FAILED_PRECONDITION, '', {}, undefined],
+  ['TOO_LARGE', Code.RESOURCE_EXHAUSTED, 'the quota is used up', {}, undefined],
+  ['INVALID_REQUEST', Code.INVALID_ARGUMENT, '', { field: 'settings' }, undefined],
+  ['INVALID_REQUEST', Code.INVALID_ARGUMENT, '', { field: 'name' }, /^correct NAME$/],
+  [
+    'INVALID_REQUEST',
+    Code.INVALID_ARGUMENT,
+    'is for buckets with conflict_policy linearizable',
+    { field: 'condition' },
+    /kindred bucket create NAME --set conflict_policy=linearizable/,
+  ],
+  [
+    'REQUEST_FORGOTTEN',
+    Code.ABORTED,
+    '',
+    { writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN },
+    /^read the key.*kindred get k --bucket b$/,
+  ],
+])('the advice for %s can work (%i %s %j)', async (name, code, message, detail, expected) => {
+  const reason = errorReasonFromJSON(`ERROR_REASON_${name}`);
+  node.failure = failureOf(code, message, {
+    reason,
+    writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
+    ...detail,
+  });
+  const { err } = await run(['put', 'k', 'v', '--bucket', 'b']);
+  expect(err).toContain(name);
+  expect(/what to do: (.*)/.exec(err)?.[1]).toEqual(expected && expect.stringMatching(expected));
+});

@@ -1,0 +1,233 @@
+/** A quick load against a running cluster: a fixed number of operations in flight, for a fixed time, measured at the client. */
+
+import { randomBytes } from 'node:crypto';
+import { createChannel, createClientFactory, Metadata } from 'nice-grpc';
+import {
+  type GetRequest,
+  KeyValueServiceDefinition,
+  type Operation,
+  type OperationResult,
+  type PipelineRequest,
+  PutRequest,
+} from '../../gen/kindred/v1/kv.ts';
+import { Key, type ReadOptions, Value, type WriteOptions } from '../../gen/kindred/v1/types.ts';
+import type { ClusterClient } from './client.ts';
+import { CallFailure, itemFailure } from './failure.ts';
+import { credentialsOf } from './grpc-credentials.ts';
+
+/** What to send. */
+export interface LoadPlan {
+  readonly operation: 'put' | 'get';
+  readonly durationMs: number;
+  /** Operations in flight, over all endpoints together. */
+  readonly concurrency: number;
+  readonly keys: number;
+  readonly valueBytes: number;
+  readonly bucket: string;
+  readonly readOptions: ReadOptions;
+  readonly writeOptions: WriteOptions;
+  /** Through one Pipeline stream per endpoint instead of one call per operation. */
+  readonly pipeline: boolean;
+}
+
+/** The measured speed, and what failed. */
+export interface LoadResult {
+  readonly operation: 'put' | 'get';
+  readonly operations: number;
+  readonly seconds: number;
+  readonly perSecond: number;
+  readonly latencyMs: {
+    readonly p50: number;
+    readonly p99: number;
+    readonly p999: number;
+    readonly max: number;
+  };
+  /** By code and reason: `UNAVAILABLE NOT_ENOUGH_REPLICAS`. */
+  readonly failures: Readonly<Record<string, number>>;
+}
+
+/** Latencies as counts per 0.1 % wide class, so that a long run takes no memory. */
+export class LatencyHistogram {
+  private readonly counts = new Map<number, number>();
+  private total = 0;
+  maxMs = 0;
+
+  add(ms: number): void {
+    const index = Math.ceil(Math.log(Math.max(ms, MIN_MS) / MIN_MS) / CLASS_LOG);
+    this.counts.set(index, (this.counts.get(index) ?? 0) + 1);
+    this.total++;
+    if (ms > this.maxMs) this.maxMs = ms;
+  }
+
+  get count(): number {
+    return this.total;
+  }
+
+  /** The latency that `fraction` of all did not exceed; 0 without any. */
+  quantileMs(fraction: number): number {
+    let left = Math.ceil(this.total * fraction);
+    for (const index of [...this.counts.keys()].sort((a, b) => a - b)) {
+      left -= this.counts.get(index) as number;
+      if (left <= 0) return Math.min(MIN_MS * Math.exp(index * CLASS_LOG), this.maxMs);
+    }
+    return 0;
+  }
+}
+
+const MIN_MS = 0.001;
+const CLASS_LOG = Math.log(1.001);
+/** How long the run waits for answers after the last operation was sent. */
+const TAIL_MS = 15_000;
+
+/** Sends the load and measures. Rejects with CallFailure only when not one operation succeeded. */
+export async function runLoad(client: ClusterClient, plan: LoadPlan): Promise<LoadResult> {
+  const latencies = new LatencyHistogram();
+  const failures = new Map<string, number>();
+  let firstFailure: CallFailure | undefined;
+  const onFailure = (failure: CallFailure): void => {
+    firstFailure ??= failure;
+    const name = [failure.code, failure.reason].filter(Boolean).join(' ');
+    failures.set(name, (failures.get(name) ?? 0) + 1);
+  };
+  const run: LoadRun = { plan, latencies, onFailure, endsAt: performance.now() + plan.durationMs };
+  const started = performance.now();
+  const perEndpoint = Math.max(1, Math.floor(plan.concurrency / client.endpoints.length));
+  await Promise.all(
+    client.endpoints.map((endpoint) =>
+      plan.pipeline
+        ? pipelineLoad(run, client, endpoint, perEndpoint)
+        : Promise.all(Array.from({ length: perEndpoint }, () => unaryLoad(run, client))),
+    ),
+  );
+  if (latencies.count === 0 && firstFailure !== undefined) throw firstFailure;
+  const seconds = (performance.now() - started) / 1000;
+  return {
+    operation: plan.operation,
+    operations: latencies.count,
+    seconds,
+    perSecond: latencies.count / seconds,
+    latencyMs: {
+      p50: latencies.quantileMs(0.5),
+      p99: latencies.quantileMs(0.99),
+      p999: latencies.quantileMs(0.999),
+      max: latencies.maxMs,
+    },
+    failures: Object.fromEntries(failures),
+  };
+}
+
+interface LoadRun {
+  readonly plan: LoadPlan;
+  readonly latencies: LatencyHistogram;
+  readonly onFailure: (failure: CallFailure) => void;
+  readonly endsAt: number;
+}
+
+/** Pause after a failure, so that a cluster that refuses requests does not get a million of them. */
+const REST_MS = 10;
+
+/** Sends one call after the other, each to a random endpoint. */
+async function unaryLoad(
+  { plan, latencies, onFailure, endsAt }: LoadRun,
+  client: ClusterClient,
+): Promise<void> {
+  while (performance.now() < endsAt) {
+    const start = performance.now();
+    const endpoint = client.endpoints[Math.floor(Math.random() * client.endpoints.length)] as string;
+    try {
+      if (plan.operation === 'put') {
+        await client.at(endpoint, true, (node) => node.call(KeyValueServiceDefinition, 'put', putOf(plan)));
+      } else
+        await client.at(endpoint, false, (node) => node.call(KeyValueServiceDefinition, 'get', getOf(plan)));
+      latencies.add(performance.now() - start);
+    } catch (error) {
+      if (!(error instanceof CallFailure)) throw error;
+      onFailure(error);
+      await new Promise((resolve) => setTimeout(resolve, REST_MS));
+    }
+  }
+}
+
+/** Keeps `inFlight` operations on their way on one stream. Each message carries as many as were answered since the last one. */
+async function pipelineLoad(
+  run: LoadRun,
+  { tls, token }: ClusterClient,
+  endpoint: string,
+  inFlight: number,
+): Promise<void> {
+  const { plan, latencies, onFailure, endsAt } = run;
+  const startedAt = new Map<number, number>();
+  const giveUp = AbortSignal.timeout(plan.durationMs + TAIL_MS);
+  const channel = createChannel(endpoint, tls && credentialsOf(tls), { 'grpc.enable_channelz': 0 });
+  const keyValue = createClientFactory().create(KeyValueServiceDefinition, channel);
+  const metadata = new Metadata(token === undefined ? {} : { authorization: `Bearer ${token}` });
+  let wake: () => void = () => {};
+  let nextId = 1;
+
+  async function* requests(): AsyncGenerator<PipelineRequest> {
+    while (performance.now() < endsAt) {
+      const operations: Operation[] = [];
+      while (startedAt.size < inFlight) {
+        const id = nextId++;
+        startedAt.set(id, performance.now());
+        operations.push({ id, op: operationOf(plan), timeout: undefined });
+      }
+      if (operations.length > 0) yield { operations };
+      else {
+        await new Promise<void>((resolve) => {
+          wake = resolve;
+          setTimeout(resolve, Math.max(0, endsAt - performance.now()));
+        });
+      }
+    }
+  }
+
+  const settle = (result: OperationResult): void => {
+    const start = startedAt.get(result.id);
+    startedAt.delete(result.id);
+    if (result.status !== undefined && result.status.code !== 0)
+      onFailure(itemFailure(result.status, endpoint));
+    else if (start !== undefined) latencies.add(performance.now() - start);
+  };
+  try {
+    for await (const response of keyValue.pipeline(requests(), { signal: giveUp, metadata })) {
+      for (const result of response.results) settle(result);
+      wake();
+    }
+  } catch (error) {
+    const lost = startedAt.size;
+    const fields = {
+      code: 'ABORTED',
+      reason: 'STREAM',
+      outcome: 'unknown',
+      endpoint,
+    } as const;
+    const failure = new CallFailure({ ...fields, message: (error as Error).message }, { cause: error });
+    for (let index = 0; index < Math.max(lost, 1); index++) onFailure(failure);
+  } finally {
+    channel.close();
+  }
+}
+
+function operationOf(plan: LoadPlan): Operation['op'] {
+  return plan.operation === 'put'
+    ? { $case: 'put', value: putOf(plan) }
+    : { $case: 'get', value: getOf(plan) };
+}
+
+function putOf(plan: LoadPlan): PutRequest {
+  return PutRequest.create({
+    key: keyOf(plan),
+    value: Value.create({ data: randomBytes(plan.valueBytes) }),
+    options: plan.writeOptions,
+  });
+}
+
+function getOf(plan: LoadPlan): GetRequest {
+  return { key: keyOf(plan), options: plan.readOptions };
+}
+
+function keyOf(plan: LoadPlan): Key {
+  const key = new TextEncoder().encode(`bench-${Math.floor(Math.random() * plan.keys)}`);
+  return Key.create({ bucket: plan.bucket, key });
+}

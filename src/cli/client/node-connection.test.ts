@@ -1,0 +1,214 @@
+import { once } from 'node:events';
+import { createServer as createHttpServer } from 'node:http';
+import {
+  connect as connectHttp2,
+  createServer,
+  type Http2Server,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+} from 'node:http2';
+import { type AddressInfo, connect, createServer as createTcpServer, type Server } from 'node:net';
+import { afterEach, expect, test, vi } from 'vitest';
+import { CallError, NodeConnection } from './node-connection.ts';
+import { framed, receiveAnswer } from './unary-response.ts';
+
+const cleanups: (() => unknown)[] = [];
+afterEach(async () => {
+  for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
+  vi.unstubAllEnvs();
+});
+
+async function listening(server: Server | Http2Server): Promise<string> {
+  server.listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  cleanups.push(() => server.close());
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** A connection to a server that does `answer` with each call. */
+async function connectionTo(
+  answer: (stream: ServerHttp2Stream, session: ServerHttp2Session) => void,
+  timeoutMs = 5_000,
+): Promise<{ connection: NodeConnection; endpoint: string }> {
+  const server = createServer();
+  server.on('stream', (stream) => {
+    stream.on('error', () => {});
+    answer(stream, stream.session as ServerHttp2Session);
+  });
+  const endpoint = await listening(server);
+  return { connection: connection(endpoint, timeoutMs), endpoint };
+}
+
+function connection(endpoint: string, timeoutMs = 5_000, token?: string): NodeConnection {
+  const opened = new NodeConnection(endpoint, {
+    timeoutMs,
+    token: token === undefined ? token : () => token,
+  });
+  cleanups.push(() => opened.close());
+  return opened;
+}
+
+function answerOk(stream: ServerHttp2Stream, message: Uint8Array): void {
+  stream.respond({ 'content-type': 'application/grpc+proto' }, { waitForTrailers: true });
+  stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': '0' }));
+  stream.end(framed(message));
+}
+
+async function failureOf(call: Promise<unknown>): Promise<CallError> {
+  const error = await call.then(
+    () => undefined,
+    (reason: unknown) => reason,
+  );
+  expect(error).toBeInstanceOf(CallError);
+  return error as CallError;
+}
+
+const hello = Buffer.from('hello');
+
+test('calls share a connection, and the next one connects again after it has ended', async () => {
+  const sessions = new Set<ServerHttp2Session>();
+  const { connection } = await connectionTo((stream, session) => {
+    sessions.add(session);
+    answerOk(stream, hello);
+  });
+  const answers = await Promise.all([connection.call('/s/m', hello), connection.call('/s/m', hello)]);
+  expect(answers).toEqual([hello, hello]);
+  expect(sessions.size).toBe(1);
+  const [session] = [...sessions] as [ServerHttp2Session];
+  session.close();
+  await once(session, 'close');
+  await expect.poll(async () => await connection.call('/s/m', hello)).toEqual(hello);
+  expect(sessions.size).toBe(2);
+});
+
+test('a connection that breaks during a call may have brought the request', async () => {
+  const { connection } = await connectionTo((_stream, session) => session.socket.destroy());
+  expect(await failureOf(connection.call('/s/m', hello))).toMatchObject({ code: 'UNAVAILABLE', sent: true });
+});
+
+test('a server that ends the connection at once has certainly not got the request', async () => {
+  const server = createServer();
+  server.on('session', (session) => session.close());
+  const error = await failureOf(connection(await listening(server)).call('/s/m', hello));
+  expect(error).toMatchObject({ message: 'the server takes no more calls', sent: false });
+});
+
+test.each([
+  [404, 'UNIMPLEMENTED'],
+  [503, 'UNAVAILABLE'],
+  [418, 'UNKNOWN'],
+])('HTTP status %i is %s', async (status, code) => {
+  const { connection } = await connectionTo((stream) => {
+    stream.respond({ ':status': status });
+    stream.end('<html>');
+  });
+  const message = `Received HTTP status code ${status}`;
+  expect(await failureOf(connection.call('/s/m', hello))).toMatchObject({ code, message });
+});
+
+test('a stream that is reset, an answer that is cut, and one that is too long are failures', async () => {
+  const reset = await connectionTo((stream) => stream.close(11));
+  expect((await failureOf(reset.connection.call('/s/m', hello))).code).toBe('RESOURCE_EXHAUSTED');
+  const cut = await connectionTo((stream) => {
+    stream.respond({}, { waitForTrailers: true });
+    stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': '0' }));
+    stream.end(framed(hello).subarray(0, 7));
+  });
+  expect((await failureOf(cut.connection.call('/s/m', hello))).code).toBe('INTERNAL');
+  const long = await connectionTo((stream) => answerOk(stream, Buffer.alloc(17 * 1024 * 1024)));
+  const { code, message } = await failureOf(long.connection.call('/s/m', hello));
+  expect(code).toBe('RESOURCE_EXHAUSTED');
+  expect(message).toBe('Received message larger than max (17825792 vs 16777216)');
+});
+
+test('a server that never answers is given up, and is told', async () => {
+  const cancelled = Promise.withResolvers<void>();
+  const { connection } = await connectionTo((stream) => stream.once('close', () => cancelled.resolve()), 20);
+  const error = await failureOf(connection.call('/s/m', hello));
+  expect(error).toMatchObject({ code: 'DEADLINE_EXCEEDED', message: 'no answer within 20 ms', sent: true });
+  await cancelled.promise;
+});
+
+test('a stream on which the server falls silent fails, and the next call connects again', async () => {
+  const sessions = new Set<ServerHttp2Session>();
+  const { connection } = await connectionTo((stream, session) => {
+    sessions.add(session);
+    stream.respond({ 'content-type': 'application/grpc+proto' });
+    stream.write(framed(hello));
+  });
+  const messages: Uint8Array[] = [];
+  const follow = async (): Promise<void> => {
+    const ends = { stop: new AbortController().signal, silentMsMax: 50 };
+    for await (const message of connection.stream('/s/m', hello, ends)) messages.push(message);
+  };
+  const silent = { code: 'UNAVAILABLE', message: 'the server has said nothing for 50 ms' };
+  expect(await failureOf(follow())).toMatchObject(silent);
+  expect(messages).toEqual([hello]);
+  const sessionsAfterAnother = async (): Promise<number> => {
+    await failureOf(follow());
+    return sessions.size;
+  };
+  await expect.poll(sessionsAfterAnother).toBe(2);
+});
+
+test('what accepts connections and says nothing has certainly not got the request', async () => {
+  const endpoint = await listening(createTcpServer((socket) => socket.on('error', () => {}).resume()));
+  const error = await failureOf(connection(endpoint, 20).call('/s/m', hello));
+  expect(error).toMatchObject({ code: 'UNAVAILABLE', message: 'connect timed out', sent: false });
+});
+
+test('calls go through the proxy of the environment', async () => {
+  const { endpoint } = await connectionTo((stream) => answerOk(stream, hello));
+  const asked: (string | undefined)[] = [];
+  const proxy = createHttpServer();
+  proxy.on('connect', ({ url }, client) => {
+    asked.push(url);
+    const [host = '', port] = (url ?? '').split(':');
+    const server = connect(Number(port), host, () => client.write('HTTP/1.1 200 OK\r\n\r\n'));
+    server.on('error', () => client.destroy()).pipe(client);
+    client.on('error', () => server.destroy()).pipe(server);
+  });
+  vi.stubEnv('grpc_proxy', `http://${await listening(proxy)}`);
+  vi.stubEnv('no_grpc_proxy', 'none');
+  expect(await connection(endpoint).call('/s/m', hello)).toEqual(hello);
+  expect(asked).toEqual([endpoint]);
+});
+
+test('a token does not leave this machine in plain text', async () => {
+  const tokens: (string | undefined)[] = [];
+  const server = createServer();
+  server.on('stream', (stream, { authorization }) => {
+    tokens.push(authorization);
+    answerOk(stream, hello);
+  });
+  const endpoint = await listening(server);
+  const { port } = server.address() as AddressInfo;
+  // It leads to this server as well, but does not look like it.
+  const elsewhere = `0.0.0.0:${port}`;
+  const refused = {
+    code: 'UNAUTHENTICATED',
+    message: expect.stringMatching(
+      /^others could read the token on its way to 0\.0\.0\.0:\d+: connect with TLS/,
+    ),
+    sent: false,
+  };
+  expect(await failureOf(connection(elsewhere, 5_000, 'secret').call('/s/m', hello))).toMatchObject(refused);
+  for (const near of [endpoint, `LocalHost:${port}`])
+    expect(await connection(near, 5_000, 'secret').call('/s/m', hello)).toEqual(hello);
+  expect(await connection(elsewhere).call('/s/m', hello)).toEqual(hello);
+  vi.stubEnv('grpc_proxy', `http://${elsewhere}`);
+  vi.stubEnv('no_grpc_proxy', 'none');
+  expect(await failureOf(connection(endpoint, 5_000, 'secret').call('/s/m', hello))).toMatchObject(refused);
+  expect(tokens).toEqual(['Bearer secret', 'Bearer secret', undefined]);
+});
+
+test('a call whose time was over before it was sent ends at once', async () => {
+  const server = createServer();
+  const session = connectHttp2(`http://${await listening(server)}`);
+  cleanups.push(() => session.destroy());
+  const stream = session.request({ ':method': 'POST', ':path': '/silent' });
+  expect(await receiveAnswer(stream, AbortSignal.abort(), 'too late')).toEqual({
+    code: 'DEADLINE_EXCEEDED',
+    message: 'too late',
+  });
+});

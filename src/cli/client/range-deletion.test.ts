@@ -1,0 +1,103 @@
+import { createServer, ServerError, Status } from 'nice-grpc';
+import { expect, test } from 'vitest';
+import { startLocalNodes } from '../../../test/support/clusters/local-nodes.ts';
+import { useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
+import { LongRunning, LongRunning_State, OperationServiceDefinition } from '../../gen/kindred/v1/operation.ts';
+import type { ClusterClient } from './client.ts';
+import { deleteRange, type RangeDeletionFlags } from './range-deletion.ts';
+import type { Terminal } from '../output/terminal.ts';
+
+const { run } = useScriptedNode();
+
+test('delete without KEY needs a range, and KEY allows none', async () => {
+  expect(await run(['delete'])).toMatchObject({ code: 2, err: expect.stringContaining('--whole-bucket') });
+  expect(await run(['delete', 'k', '--prefix', 'k'])).toMatchObject({ code: 2 });
+  const wrong = await run(['delete', '--prefix', 'k', '--written-before', 'yesterday']);
+  expect(wrong.err).toContain('must be a time');
+});
+
+test('without KEY, nothing that was meant for one key deletes many', async () => {
+  const refused = async (...args: string[]): Promise<string> => {
+    const { code, err } = await run(['delete', ...args]);
+    expect(code).toBe(2);
+    return err;
+  };
+  expect(await refused('--group', 'g')).toContain('--whole-group');
+  expect(await refused('--group', 'g', '')).toContain('KEY is empty');
+  expect(await refused('--group', 'g', '--prefix', '')).toContain('--prefix is empty');
+  expect(await refused('--whole-group')).toContain('--group');
+  const options = [
+    ['--context', 'eHh4'],
+    ['--request-id', '0'.repeat(32)],
+    ['--if-revision', '3'],
+    ['--if-value', 'x'],
+    ['--level', 'all'],
+  ];
+  for (const [name = '', value = ''] of options)
+    expect(await refused('--prefix', 'k', name, value)).toContain(`${name} is for one key`);
+  expect(await refused('k', '--written-before', '2026-01-31T12:00:00Z')).toContain('choose one');
+});
+
+test('what goes on with an interrupted dry run is a dry run', async () => {
+  const ended = {
+    id: 'delete-1',
+    startedAt: { seconds: 1, nanos: 0 },
+    state: LongRunning_State.STATE_CANCELLED,
+  };
+  const node = { endpoint: 'n', call: async () => ({ operation: LongRunning.create(ended) }) };
+  const client = { writeOnce: (ask: (at: typeof node) => unknown) => ask(node) } as unknown as ClusterClient;
+  const goesOn = async (more: Partial<RangeDeletionFlags>): Promise<string> => {
+    const told: string[] = [];
+    const terminal = { out: () => {}, err: (text: string) => told.push(text) } as unknown as Terminal;
+    const flags = { bucket: 'default', timeout: '5s', endpoint: [], group: 'g', wholeGroup: true, ...more };
+    expect(await deleteRange(client, flags, terminal)).toBe(1);
+    return told.join('');
+  };
+  expect(await goesOn({ dryRun: true, keysPerSecond: 9, writtenBefore: '2026-01-31' })).toContain(
+    'kindred delete --group g --whole-group --keys-per-second 9 --dry-run\n',
+  );
+  expect(await goesOn({})).toContain('--whole-group --written-before 1970-01-01T00:00:01.000000Z\n');
+});
+
+test('when the answer to the start of a deletion is lost, no other node begins a second one', async () => {
+  const { startDelete } = OperationServiceDefinition.methods;
+  const server = createServer();
+  let begun = 0;
+  server.add(
+    { ...OperationServiceDefinition, methods: { startDelete } },
+    {
+      startDelete: async () => {
+        begun++;
+        throw new ServerError(Status.UNAVAILABLE, 'connection dropped');
+      },
+    },
+  );
+  const port = await server.listen('127.0.0.1:0');
+  try {
+    const endpoints = `127.0.0.1:${port},localhost:${port}`;
+    const { code, err } = await run(['delete', '--prefix', 'k', '-e', endpoints]);
+    expect([begun, code, err]).toEqual([1, 3, expect.stringContaining('UNKNOWN')]);
+  } finally {
+    await server.shutdown();
+  }
+});
+
+test('delete --prefix tells how many keys have gone, and what it leaves', async () => {
+  const cluster = await startLocalNodes(1);
+  try {
+    const { clients, address } = cluster.nodes[0] as (typeof cluster.nodes)[0];
+    for (const key of ['a/1', 'a/2', 'b'])
+      await clients.keyValue.put({ key: { key: Buffer.from(key) }, value: { data: Buffer.from(key) } });
+    const on = ['-e', address];
+    const since = ['--written-before', '2020-01-31T12:00:00.123456Z'];
+    const left = await run(['delete', '--prefix', 'a/', '--json', ...since, ...on]);
+    expect([left.code, left.json()]).toMatchObject([1, { done: true, seen: 2, deleted: 0, left: 2 }]);
+    expect(await run(['delete', '--prefix', 'a/', ...on])).toMatchObject({
+      code: 0,
+      out: '2 keys deleted\n',
+    });
+    expect((await run(['count', ...on])).out).toBe('1\n');
+  } finally {
+    await cluster.stop();
+  }
+});

@@ -1,0 +1,454 @@
+/** Options that commands share, and how they become fields of requests. */
+
+import { randomBytes } from 'node:crypto';
+import { readFile, stat } from 'node:fs/promises';
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import { grouped } from '../../core/coordinator/failure.ts';
+import type { Condition } from '../../gen/kindred/v1/kv.ts';
+import {
+  BlindWrite,
+  ConflictMode,
+  ConsistencyLevel,
+  Durability,
+  Handoff,
+  Key,
+  ReadOptions,
+  WriteOptions,
+} from '../../gen/kindred/v1/types.ts';
+import { type ByteEncoding, parseBase64, parseBytes } from '../output/bytes-text.ts';
+import { ClusterClient } from './client.ts';
+import { connectionSettings, type TargetFlags } from './connection-settings.ts';
+import { parseDurationMs } from '../output/duration-text.ts';
+import { CallFailure } from './failure.ts';
+import { expandHome } from '../home-path.ts';
+import { readStdin, type Terminal, UsageError } from '../output/terminal.ts';
+
+/** Options of every command that talks to a cluster. */
+export interface ConnectionFlags extends TargetFlags {
+  readonly timeout: string;
+  readonly json?: boolean;
+}
+
+/** Options of every command that names a key. */
+export interface KeyFlags extends ConnectionFlags {
+  readonly bucket: string;
+  readonly group?: string;
+  readonly base64?: boolean;
+  readonly hex?: boolean;
+}
+
+/** How strong a request is. */
+export interface StrengthFlags {
+  readonly level?: string;
+  readonly replicas?: number;
+}
+
+/** Options of reads. */
+export interface ReadFlags extends KeyFlags, StrengthFlags {
+  readonly minContext?: string;
+  readonly fallback?: string;
+  readonly onConflict?: string;
+}
+
+/** Options of writes. */
+export interface WriteFlags extends KeyFlags, StrengthFlags {
+  readonly context?: string;
+  readonly durability?: string;
+  readonly handoff?: string;
+  readonly requestId?: string;
+}
+
+/** Names of levels as people write them. */
+export const LEVEL_NAMES: readonly string[] = [
+  'any',
+  'one',
+  'two',
+  'three',
+  'quorum',
+  'all',
+  'local-one',
+  'local-quorum',
+  'each-quorum',
+  'linearizable',
+];
+/** Those that reads take. */
+export const READ_LEVEL_NAMES: readonly string[] = LEVEL_NAMES.filter((name) => name !== 'any');
+const DURABILITY_NAMES = ['buffered', 'sync-one', 'sync-quorum'];
+const HANDOFF_NAMES = ['strict', 'sloppy'];
+const BLIND_NAMES = ['overwrite', 'add-sibling', 'reject'];
+
+/** Longer makes no sense: every node gives up after its own maximum, which is seconds by default. */
+const TIMEOUT_MS_MAX = 3_600_000;
+/** No bucket takes more, whatever its settings. */
+const VALUE_BYTES_MAX = 1024 * 1024;
+
+/** Adds the options of every command that talks to a cluster. */
+export function addConnectionOptions(command: Command): Command {
+  return command
+    .addOption(
+      new Option(
+        '-e, --endpoint <host:port>',
+        'node to connect to; for failover, repeat the option or separate addresses with commas',
+      )
+        .argParser(collect)
+        .default([], '$KINDRED_ENDPOINT or 127.0.0.1:7400'),
+    )
+    .option(
+      '--ca <file>',
+      'use TLS and trust the CAs in this file; "system" trusts the system CAs (default: $KINDRED_CA)',
+    )
+    .option('--cert <file>', 'client certificate (default: $KINDRED_CERT)')
+    .option('--key <file>', 'private key of the client certificate (default: $KINDRED_KEY)')
+    .option('--token <token>', 'access token, or @FILE to read it from a file (default: $KINDRED_TOKEN)')
+    .option('--cluster <name>', 'a cluster in ~/.config/kindred/clusters.yaml ($KINDRED_CLUSTER)')
+    .option(
+      '--timeout <duration>',
+      'request timeout, up to 1h; nodes cap it at their timeouts.request_ms_max',
+      '5s',
+    )
+    .option('--json', 'print the result as JSON in a stable format');
+}
+
+/** Adds the options of every command that names a key. */
+export function addKeyOptions(command: Command): Command {
+  return addConnectionOptions(command)
+    .option('-b, --bucket <name>', 'bucket to use', 'default')
+    .option('--group <group>', 'key group; the keys of a group are stored together in byte order')
+    .addOption(new Option('--base64', 'read and print keys and values as base64').conflicts('hex'))
+    .addOption(new Option('--hex', 'read and print keys and values as hex').conflicts('base64'));
+}
+
+/** Adds the options of reads. */
+export function addReadOptions(command: Command): Command {
+  return addKeyOptions(command)
+    .addOption(levelOption("consistency level of the read (default: the bucket's setting)", READ_LEVEL_NAMES))
+    .addOption(replicasOption())
+    .option(
+      '--min-context <context>',
+      'return data at least as recent as this context, to read your own writes',
+    )
+    .option(
+      '--fallback <levels>',
+      'weaker levels to try in order if the requested level cannot be met, such as two,one',
+    );
+}
+
+/** Adds the options of writes. */
+export function addWriteOptions(command: Command): Command {
+  return addKeyOptions(command)
+    .addOption(levelOption("consistency level of the write (default: the bucket's setting)", LEVEL_NAMES))
+    .addOption(replicasOption())
+    .option(
+      '-c, --context <context>',
+      'replace exactly the versions in this context, a base64url string from get, put or delete',
+    )
+    .addOption(
+      new Option(
+        '--durability <mode>',
+        "which replicas must sync the write to disk (default: the bucket's setting)",
+      ).choices(DURABILITY_NAMES),
+    )
+    .addOption(
+      new Option(
+        '--handoff <mode>',
+        "sloppy handoff counts fallback nodes toward the consistency level (default: the bucket's setting)",
+      ).choices(HANDOFF_NAMES),
+    )
+    .option(
+      '--request-id <id>',
+      'request ID of 32 hex digits; a retry with the same ID is applied only once (default: random)',
+    );
+}
+
+/** `--level`. It also takes the names as answers and the API write them: `LOCAL_QUORUM` is `local-quorum`. */
+export function levelOption(description: string, names: readonly string[]): Option {
+  const option = new Option('-l, --level <level>', description).choices(names);
+  const { parseArg } = option;
+  return option.argParser((text: string, before: unknown) =>
+    parseArg?.call(option, text.toLowerCase().replaceAll('_', '-'), before),
+  );
+}
+
+export function replicasOption(): Option {
+  const description = 'number of replicas that must respond, instead of --level';
+  return new Option('--replicas <count>', description).argParser(parseCount).conflicts('level');
+}
+
+/** The option of puts and deletes without a context. */
+export function blindOption(): Option {
+  return new Option(
+    '--blind <mode>',
+    "what a write without --context does to an existing value (default: the bucket's setting)",
+  )
+    .choices(BLIND_NAMES)
+    .conflicts('context');
+}
+
+/** Options of puts and deletes with a condition. */
+export interface ConditionFlags {
+  readonly ifAbsent?: boolean;
+  readonly ifPresent?: boolean;
+  readonly ifRevision?: number;
+  readonly ifValue?: string;
+  readonly base64?: boolean;
+  readonly hex?: boolean;
+}
+
+const CONDITION_NAMES = ['ifAbsent', 'ifPresent', 'ifRevision', 'ifValue'];
+
+/** Conditions, of which a write has one at most. */
+export function addConditionOptions(command: Command): Command {
+  const options = [
+    new Option('--if-absent', 'write only if the key has no value'),
+    new Option('--if-present', 'write only if the key has a value'),
+    new Option('--if-revision <revision>', 'write only if the key is still at this revision').argParser(
+      parseNatural,
+    ),
+    new Option('--if-value <value>', 'write only if the key has exactly this value'),
+  ];
+  for (const option of options) {
+    const others = CONDITION_NAMES.filter((name) => name !== option.attributeName());
+    command.addOption(option.conflicts(['context', 'blind', ...others]));
+  }
+  return command;
+}
+
+/** The `condition` of a write. */
+export function conditionOf(flags: ConditionFlags): { condition?: Condition } {
+  const { ifAbsent, ifPresent, ifRevision, ifValue } = flags;
+  if (ifAbsent === true) return { condition: { test: { $case: 'absent', value: true } } };
+  if (ifPresent === true) return { condition: { test: { $case: 'present', value: true } } };
+  if (ifRevision !== undefined) return { condition: { test: { $case: 'revision', value: ifRevision } } };
+  if (ifValue === undefined) return {};
+  return {
+    condition: { test: { $case: 'data', value: parseBytes(ifValue, encodingOf(flags), '--if-value') } },
+  };
+}
+
+/** A client for the endpoints that the flags name. */
+export async function openClient(flags: ConnectionFlags, terminal: Terminal): Promise<ClusterClient> {
+  const { endpoints, ...settings } = await connectionSettings(flags, terminal.environment);
+  const timeoutMs = parseDurationMs(flags.timeout, '--timeout');
+  if (timeoutMs > TIMEOUT_MS_MAX) {
+    throw new UsageError(
+      `--timeout is "${flags.timeout}", but must be at most 1h; a node gives up earlier, after its timeouts.request_ms_max`,
+    );
+  }
+  return new ClusterClient(endpoints, { timeoutMs, ...settings });
+}
+
+/** How the flags say that bytes are written. */
+export function encodingOf(flags: { readonly base64?: boolean; readonly hex?: boolean }): ByteEncoding {
+  return flags.base64 === true ? 'base64' : flags.hex === true ? 'hex' : 'text';
+}
+
+/** `undefined`: no group is named. */
+export function groupOf(flags: KeyFlags): Uint8Array | undefined {
+  if (flags.group === undefined) return undefined;
+  if (flags.group === '') throw new UsageError('--group is empty: leave it out for keys without a group');
+  return parseBytes(flags.group, encodingOf(flags), '--group');
+}
+
+/** The key that KEY stands for. */
+export function keyOf(text: string, flags: KeyFlags): Key {
+  const key = parseBytes(text, encodingOf(flags), 'KEY');
+  if (key.length === 0) throw new UsageError('KEY is empty, but must have 1 to 1024 bytes');
+  const group = groupOf(flags);
+  if (group === undefined) return Key.create({ bucket: flags.bucket, key });
+  return Key.create({ bucket: flags.bucket, group, groupKey: key });
+}
+
+/**
+ * The value from VALUE, from `--file`, or from standard input. Standard input has to be asked for with `-`, because a script's
+ * may be empty by accident.
+ */
+export async function valueBytesOf(
+  text: string | undefined,
+  flags: { readonly file?: string; readonly base64?: boolean; readonly hex?: boolean },
+  terminal: Terminal,
+): Promise<Uint8Array> {
+  const data = await anyValueBytesOf(text, flags, terminal);
+  checkValueBytes(data.length);
+  return data;
+}
+
+async function anyValueBytesOf(
+  text: string | undefined,
+  flags: { readonly file?: string; readonly base64?: boolean; readonly hex?: boolean },
+  terminal: Terminal,
+): Promise<Uint8Array> {
+  if (flags.file !== undefined && text !== undefined) {
+    throw new UsageError('VALUE and --file are both given: choose one');
+  }
+  if (flags.file === '-') return readStdin(terminal);
+  if (flags.file !== undefined) return readValueFile(expandHome(flags.file));
+  if (text === undefined) {
+    throw new UsageError(
+      'VALUE is missing: give it, or --file PATH, or - for standard input. A VALUE that begins with - needs -- before KEY',
+    );
+  }
+  if (text !== '-') return parseBytes(text, encodingOf(flags), 'VALUE');
+  const input = await readStdin(terminal);
+  const encoding = encodingOf(flags);
+  return encoding === 'text'
+    ? input
+    : // `base64` and `xxd -p` break long lines.
+      parseBytes(new TextDecoder().decode(input).replace(/\s/g, ''), encoding, 'standard input');
+}
+
+async function readValueFile(path: string): Promise<Uint8Array> {
+  try {
+    // Asked first: a file of many gigabytes need not be read to be refused.
+    checkValueBytes((await stat(path)).size);
+    return await readFile(path);
+  } catch (cause) {
+    if (cause instanceof CallFailure) throw cause;
+    throw new UsageError(`--file: ${(cause as Error).message}`, { cause });
+  }
+}
+
+/** Refuses here what every node would refuse, as a node would say it. */
+function checkValueBytes(length: number): void {
+  if (length <= VALUE_BYTES_MAX) return;
+  throw new CallFailure({
+    message: `value.data: ${grouped(length)} bytes; the limit is ${grouped(VALUE_BYTES_MAX)} bytes (1 MiB). Nothing was sent`,
+    code: 'INVALID_ARGUMENT',
+    reason: 'TOO_LARGE',
+    outcome: 'not-applied',
+    endpoint: '',
+  });
+}
+
+/** The `options` of a read. */
+export function readOptionsOf(flags: ReadFlags): ReadOptions {
+  return ReadOptions.create({
+    strength: strengthOf(flags),
+    minContext: parseContext(flags.minContext, '--min-context') ?? new Uint8Array(),
+    fallback: (flags.fallback?.split(',') ?? []).map((name) =>
+      levelOf(name.trim(), READ_LEVEL_NAMES, '--fallback'),
+    ),
+    onConflict:
+      flags.onConflict === 'latest'
+        ? ConflictMode.CONFLICT_MODE_PICK_LATEST
+        : flags.onConflict === 'fail'
+          ? ConflictMode.CONFLICT_MODE_FAIL
+          : ConflictMode.CONFLICT_MODE_UNSPECIFIED,
+  });
+}
+
+/** The `options` of a write. Where no request id is given, one is made, so that retries count once. */
+export function writeOptionsOf(flags: WriteFlags): WriteOptions {
+  return WriteOptions.create({
+    strength: strengthOf(flags),
+    durability: durabilityOf(flags.durability),
+    handoff: handoffOf(flags.handoff),
+    requestId: flags.requestId === undefined ? randomBytes(16) : parseRequestId(flags.requestId),
+  });
+}
+
+/** The context that a write supersedes, or what it does without one. */
+export function causalityOf(flags: {
+  readonly context?: string;
+  readonly blind?: string;
+}): { $case: 'context'; value: Uint8Array } | { $case: 'blind'; value: BlindWrite } | undefined {
+  const context = parseContext(flags.context, '--context');
+  if (context !== undefined) return { $case: 'context', value: context };
+  switch (flags.blind) {
+    case 'overwrite':
+      return { $case: 'blind', value: BlindWrite.BLIND_WRITE_OVERWRITE };
+    case 'add-sibling':
+      return { $case: 'blind', value: BlindWrite.BLIND_WRITE_ADD_SIBLING };
+    case 'reject':
+      return { $case: 'blind', value: BlindWrite.BLIND_WRITE_REJECT };
+    default:
+      return undefined;
+  }
+}
+
+/**
+ * A context from the command line. An empty one is refused: the server would take it for "none", and most likely a variable was
+ * not set.
+ */
+export function parseContext(text: string | undefined, flag: string): Uint8Array | undefined {
+  if (text === undefined) return undefined;
+  const context = parseBase64(text, flag);
+  if (context.length === 0) {
+    throw new UsageError(`${flag} is empty: leave it out, or give one from get, put or delete`);
+  }
+  return context;
+}
+
+/** How request ids are shown: hex, as `--request-id` takes them. */
+export function requestIdText(options: WriteOptions): string {
+  return Buffer.from(options.requestId).toString('hex');
+}
+
+/** For options that may be repeated. */
+export function collect(value: string, before: readonly string[]): readonly string[] {
+  return [...before, value];
+}
+
+/** A whole number from 0. */
+function parseNatural(text: string): number {
+  return text === '0' ? 0 : parseCount(text);
+}
+
+/** A whole number from 1. */
+export function parseCount(text: string): number {
+  const count = Number(text);
+  if (!/^\d+$/.test(text) || !Number.isSafeInteger(count) || count < 1) {
+    throw new InvalidArgumentError(
+      `It must be a whole number from 1${count > 1 && /^\d+$/.test(text) ? ` to ${Number.MAX_SAFE_INTEGER}` : ''}.`,
+    );
+  }
+  return count;
+}
+
+/** The `strength` of a request's options. */
+export function strengthOf(
+  flags: StrengthFlags,
+): { $case: 'consistency'; value: ConsistencyLevel } | { $case: 'replicas'; value: number } | undefined {
+  // A larger number can't be encoded. The node checks smaller ones against the bucket.
+  if (flags.replicas !== undefined && flags.replicas >= 2 ** 32)
+    throw new UsageError(`--replicas is ${flags.replicas}, but must be from 1 to the bucket's replication`);
+  if (flags.replicas !== undefined) return { $case: 'replicas', value: flags.replicas };
+  if (flags.level === undefined) return undefined;
+  return { $case: 'consistency', value: levelOf(flags.level, LEVEL_NAMES, '--level') };
+}
+
+function levelOf(name: string, allowed: readonly string[], flag: string): ConsistencyLevel {
+  if (!allowed.includes(name)) throw new UsageError(`${flag} "${name}" must be one of ${allowed.join(', ')}`);
+  const constant = `CONSISTENCY_LEVEL_${name.replace('-', '_').toUpperCase()}`;
+  return ConsistencyLevel[constant as keyof typeof ConsistencyLevel];
+}
+
+function durabilityOf(name: string | undefined): Durability {
+  switch (name) {
+    case 'buffered':
+      return Durability.DURABILITY_BUFFERED;
+    case 'sync-one':
+      return Durability.DURABILITY_SYNC_ONE;
+    case 'sync-quorum':
+      return Durability.DURABILITY_SYNC_QUORUM;
+    default:
+      return Durability.DURABILITY_UNSPECIFIED;
+  }
+}
+
+function handoffOf(name: string | undefined): Handoff {
+  switch (name) {
+    case 'strict':
+      return Handoff.HANDOFF_STRICT;
+    case 'sloppy':
+      return Handoff.HANDOFF_SLOPPY;
+    default:
+      return Handoff.HANDOFF_UNSPECIFIED;
+  }
+}
+
+function parseRequestId(text: string): Uint8Array {
+  const hex = text.replaceAll('-', '');
+  if (!/^[0-9a-fA-F]{32}$/.test(hex))
+    throw new UsageError('--request-id must be 32 hex digits (a UUID will do)');
+  return Buffer.from(hex, 'hex');
+}

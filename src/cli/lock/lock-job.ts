@@ -1,0 +1,133 @@
+/** Runs the job of `kindred lock`, and makes sure that none of its processes outlives the lock. */
+
+import { type ChildProcess, spawn } from 'node:child_process';
+import { constants } from 'node:os';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { GRACE, type Lock } from './lock-lease.ts';
+import type { Watchdog } from './lock-watchdog.ts';
+import { isInForeground, ProcessTree } from './process-tree.ts';
+import type { Terminal } from '../output/terminal.ts';
+
+/** Where the command finds its fencing token. */
+const TOKEN_VARIABLE = 'KINDRED_LOCK_TOKEN';
+/** The exit codes that shells use for a command that they can't run or can't find. */
+const NOT_RUN_EXIT = 126;
+const NOT_FOUND_EXIT = 127;
+/** Background processes that exit this soon after the command aren't worth a message. */
+const QUIET_WAIT_MS = 1000;
+const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
+const USER_SIGNALS = ['SIGUSR1', 'SIGUSR2'] as const;
+
+/** Runs the command until it ends, or the lock does. Returns the exit code. */
+export async function runWhileHeld(
+  lock: Lock,
+  watchdog: Watchdog,
+  words: readonly string[],
+  terminal: Terminal,
+): Promise<number> {
+  const [command = '', ...args] = words;
+  const env = { ...terminal.environment, [TOKEN_VARIABLE]: String(lock.token), [watchdog.marker]: '1' };
+  const graceMs = lock.ttlMs * GRACE;
+  const tree = new ProcessTree(process.pid, watchdog.marker);
+  let pid: number | undefined;
+  // The watchdog acts half a grace period after this process would have, and both send SIGKILL at the same time.
+  const arm = (killAtMs = lock.expiresAtMs - graceMs): void =>
+    watchdog.arm({ pid, terminateAtMs: killAtMs - graceMs / 2, killAtMs });
+
+  arm();
+  // The handlers come first, because a signal may arrive as soon as the job runs.
+  const signals = forwardSignals(() => child, tree);
+  const child: ChildProcess = spawn(command, args, { stdio: 'inherit', env });
+  pid = child.pid;
+  arm();
+  if (child.pid !== undefined) tree.addRoot(child.pid);
+
+  const ended = new AbortController();
+  let isOverdue = false;
+  const onRenewed = (): void => {
+    isOverdue ||= watchdog.hasExpired;
+    arm();
+    tree.refresh();
+  };
+  const isLost = lock.keep(ended.signal, onRenewed).then(async () => {
+    if (ended.signal.aborted) return false;
+    const killAtMs = Math.min(performance.now() + graceMs, lock.expiresAtMs - graceMs);
+    arm(killAtMs);
+    tree.signal('SIGTERM');
+    terminal.err(`error: the lock is lost, so ${command} is stopped\n`);
+    await tree.ended(killAtMs - performance.now());
+    tree.kill();
+    return true;
+  });
+
+  const code = await exitCodeOf(child, command, terminal);
+  pid = undefined;
+  // The background processes of a shell script ignore SIGINT and SIGQUIT.
+  if (signals.last() === 'SIGINT' || signals.last() === 'SIGQUIT') tree.signal('SIGTERM');
+  await waitForBackground(tree, command, terminal);
+  isOverdue ||= watchdog.hasExpired;
+  ended.abort();
+  signals.stop();
+  const wasStopped = await isLost;
+  watchdog.disarm();
+  if (!wasStopped) {
+    const released = await lock.release();
+    if (!isOverdue && released !== 'refused') {
+      if (released === 'failed')
+        terminal.err(`warning: the lock could not be released, and frees itself after ${lock.ttlMs} ms\n`);
+      return code;
+    }
+    terminal.err(`error: the lock was lost before ${command} ended\n`);
+  }
+  return code === CLIENT_EXIT.ok ? CLIENT_EXIT.failed : code;
+}
+
+function exitCodeOf(child: ChildProcess, command: string, terminal: Terminal): Promise<number> {
+  return new Promise((resolve) => {
+    child.once('exit', (code, signal) => resolve(code ?? 128 + constants.signals[signal ?? 'SIGKILL']));
+    child.on('error', (error: NodeJS.ErrnoException) => {
+      // A running child reports an error if it can't be signaled.
+      if (child.pid !== undefined)
+        return terminal.err(`warning: cannot signal ${command}: ${error.message}\n`);
+      terminal.err(`error: cannot run ${command}: ${error.message}\n`);
+      resolve(error.code === 'ENOENT' ? NOT_FOUND_EXIT : NOT_RUN_EXIT);
+    });
+  });
+}
+
+/** Like flock(1), keeps the lock until the processes that the command left behind have exited. */
+async function waitForBackground(tree: ProcessTree, command: string, terminal: Terminal): Promise<void> {
+  await tree.ended(QUIET_WAIT_MS);
+  const pids = tree.remaining();
+  if (pids.length === 0) return;
+  terminal.err(
+    `${command} has exited; holding the lock until its background processes exit (PID ${pids.join(', ')}). ` +
+      'To leave a daemon running without the lock, start it with setsid.\n',
+  );
+  await tree.ended();
+}
+
+/** Forwards signals to the job. Any other fatal signal ends this process, and the watchdog then stops the job. */
+function forwardSignals(
+  child: () => ChildProcess,
+  tree: ProcessTree,
+): { last(): NodeJS.Signals | undefined; stop(): void } {
+  let last: NodeJS.Signals | undefined;
+  const toTree = (signal: NodeJS.Signals): void => {
+    last = signal;
+    const hasExited = child().exitCode !== null || child().signalCode !== null;
+    if (hasExited && (signal === 'SIGINT' || signal === 'SIGQUIT')) tree.signal('SIGTERM');
+    // The terminal has already sent Ctrl-C to the job, and many programs treat a second one as "exit without cleanup".
+    else if (signal !== 'SIGINT' || !isInForeground()) tree.signal(signal);
+  };
+  const toCommand = (signal: NodeJS.Signals): void => void child().kill(signal);
+  for (const signal of STOP_SIGNALS) process.on(signal, toTree);
+  for (const signal of USER_SIGNALS) process.on(signal, toCommand);
+  return {
+    last: () => last,
+    stop: () => {
+      for (const signal of STOP_SIGNALS) process.off(signal, toTree);
+      for (const signal of USER_SIGNALS) process.off(signal, toCommand);
+    },
+  };
+}

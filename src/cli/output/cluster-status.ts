@@ -1,0 +1,165 @@
+/** The report behind `kindred status`: what each node of a cluster says of itself and of the others. */
+
+import type { Duration } from '../../gen/google/protobuf/duration.ts';
+import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
+import { type Node, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
+import { timestampText } from './response-text.ts';
+import { ClusterClient } from '../client/client.ts';
+import { nodeStateText } from '../client/cluster-nodes.ts';
+import { CallFailure } from '../client/failure.ts';
+
+/** What `status --json` prints. */
+export interface StatusReport {
+  readonly clusterId: string;
+  readonly layoutVersion: number;
+  /** The endpoint that named the members. */
+  readonly seenFrom: string;
+  readonly healthy: boolean;
+  readonly nodes: readonly NodeReport[];
+}
+
+/** One node. */
+export interface NodeReport {
+  readonly id: string;
+  readonly address: string;
+  readonly zone: string;
+  /** The state in which `seenFrom` sees this node. */
+  readonly state: string;
+  readonly ownedFraction: number;
+  readonly weight: number;
+  readonly version: string;
+  readonly upSince: string | null;
+  readonly clockSkewMs: number | null;
+  /** From the node itself. */
+  readonly alarms: readonly string[];
+  readonly gauges: Readonly<Record<string, number>>;
+  /** How this node sees the others. In large clusters only those that are not up. Empty when this node does not answer. */
+  readonly sees: readonly PeerReport[];
+  /** Why this node did not answer. Null when it did. */
+  readonly error: string | null;
+}
+
+/** One node as another one sees it. */
+export interface PeerReport {
+  readonly id: string;
+  readonly state: string;
+  /** A sentence that says why the node is in this state. */
+  readonly reason: string;
+  readonly phi: number;
+  readonly lastHeartbeatAgoMs: number | null;
+  readonly clockSkewMs: number | null;
+  readonly incarnation: number;
+}
+
+/** Nodes that are asked at the same time. */
+const askedAtOnceMax = 16;
+/** In larger clusters the report names only peers that are not up, because a million lines would say `up`. */
+const allPeersMax = 64;
+const askMs = 2000;
+
+/** After this time the person who waits is told which nodes have not answered. */
+const slowMs = 700;
+
+/**
+ * Asks one node for the members, and every member for what it sees. Throws CallFailure when no endpoint answers. When that takes
+ * a while, `onSlow` gets the nodes that have not answered yet, and an empty list at the end.
+ */
+export async function clusterStatus(
+  client: ClusterClient,
+  onSlow: (waitingFor: readonly string[]) => void = () => {},
+): Promise<StatusReport> {
+  const waitingFor = new Set<string>();
+  let told = false;
+  const timer = setTimeout(() => {
+    told = true;
+    onSlow(waitingFor.size === 0 ? client.endpoints : [...waitingFor]);
+  }, slowMs);
+  try {
+    return await gatherStatus(client, waitingFor);
+  } finally {
+    clearTimeout(timer);
+    if (told) onSlow([]);
+  }
+}
+
+async function gatherStatus(client: ClusterClient, waitingFor: Set<string>): Promise<StatusReport> {
+  const { endpoint, topology } = await client.read(async (node) => ({
+    endpoint: node.endpoint,
+    topology: (await node.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false })).topology,
+  }));
+  const members = topology?.nodes ?? [];
+  const all = members.length <= allPeersMax;
+  const nodes: NodeReport[] = [];
+  for (let from = 0; from < members.length; from += askedAtOnceMax) {
+    const some = members.slice(from, from + askedAtOnceMax);
+    const asked = some.map(async (node) => {
+      waitingFor.add(node.id);
+      try {
+        return await nodeReport(node, all, client);
+      } finally {
+        waitingFor.delete(node.id);
+      }
+    });
+    nodes.push(...(await Promise.all(asked)));
+  }
+  return {
+    clusterId: topology?.clusterId ?? '',
+    layoutVersion: topology?.epoch ?? 0,
+    seenFrom: endpoint,
+    healthy: nodes.every((node) => node.state === 'up' && node.alarms.length === 0 && node.error === null),
+    nodes,
+  };
+}
+
+async function nodeReport(node: Node, all: boolean, asking: ClusterClient): Promise<NodeReport> {
+  const own = await ownWords(node, all, asking);
+  return {
+    id: node.id,
+    address: node.address,
+    zone: node.zone,
+    state: nodeStateText(node.state),
+    ownedFraction: node.ownedFraction,
+    weight: node.weight,
+    version: node.version,
+    upSince: node.upSince === undefined ? null : timestampText(node.upSince),
+    clockSkewMs: msOf(node.clockSkew),
+    ...own,
+  };
+}
+
+async function ownWords(
+  node: Node,
+  all: boolean,
+  { tls, token }: ClusterClient,
+): Promise<Pick<NodeReport, 'alarms' | 'gauges' | 'sees' | 'error'>> {
+  const client = new ClusterClient([node.address], { timeoutMs: askMs, tls, token });
+  try {
+    const [{ alarms, gauges }, { topology }] = await Promise.all([
+      client.read((one) => one.call(DiagnosticServiceDefinition, 'getNodeStatus', {})),
+      client.read((one) => one.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false })),
+    ]);
+    const sees = (topology?.nodes ?? []).filter(({ id }) => id !== node.id).map(peerReport);
+    return { alarms, gauges, sees: all ? sees : sees.filter(({ state }) => state !== 'up'), error: null };
+  } catch (error) {
+    if (error instanceof CallFailure) return { alarms: [], gauges: {}, sees: [], error: error.message };
+    throw error;
+  } finally {
+    client.close();
+  }
+}
+
+function peerReport(node: Node): PeerReport {
+  return {
+    id: node.id,
+    state: nodeStateText(node.state),
+    reason: node.stateReason,
+    phi: node.phi,
+    lastHeartbeatAgoMs: msOf(node.lastHeartbeatAgo),
+    clockSkewMs: msOf(node.clockSkew),
+    incarnation: node.incarnation,
+  };
+}
+
+function msOf(duration: Duration | undefined): number | null {
+  return duration === undefined ? null : duration.seconds * 1000 + duration.nanos / 1e6;
+}

@@ -1,0 +1,226 @@
+/** What `kindred cluster` prints: plans, members, and how far a change is. */
+
+import { grouped } from '../../core/coordinator/failure.ts';
+import {
+  type ChangePlan,
+  ChangeStep,
+  type ClusterChange,
+  ClusterChange_State,
+  type ClusterMember,
+  type ClusterStatus,
+  changeStepToJSON,
+  clusterChange_StateToJSON,
+  MemberState,
+  memberStateToJSON,
+  type RecoverClusterResponse,
+} from '../../gen/kindred/v1/cluster.ts';
+import { roundBytesText } from './bytes-text.ts';
+import { formatDurationMs } from './duration-text.ts';
+import { clusterCommand, type RepeatedFlags } from './suggested-command.ts';
+import { plainTable } from './table.ts';
+import { isUnderWay } from './watch-change.ts';
+
+/** Members need a moment to dial a new node. They only count as unable to reach it after this time. */
+const connectedWithinMs = 5_000;
+
+/** A plan in JSON answers. */
+export function planJson(plan: ChangePlan): object {
+  const { id, mapNumber, copiesMoved, copies, members, notes } = plan;
+  return { id, mapNumber, copiesMoved, copies, members, notes };
+}
+
+export function planText(plan: ChangePlan, columns: number): string {
+  const { id, mapNumber, copiesMoved, copies, members, notes } = plan;
+  const rows = members.map((member) => [
+    member.id,
+    grouped(member.copiesBefore),
+    grouped(member.copiesAfter),
+    grouped(member.copiesReceived),
+  ]);
+  return [
+    `plan ${id}, for map ${mapNumber}: moves ${grouped(copiesMoved)} of ${grouped(copies)} copies of partitions\n`,
+    plainTable(['node', 'copies now', 'then', 'to fetch'], rows, columns),
+    ...notes.map((note) => `! ${note}\n`),
+  ].join('');
+}
+
+/** What a recovery has left. */
+export function recoveredText(recovered: RecoverClusterResponse): string {
+  const { mapNumber, deciders, copies, partitions, partitionsWithOneCopy, partitionsWithoutCopy } = recovered;
+  const lines = [
+    `map ${mapNumber}: ${deciders.join(', ')} ${deciders.length === 1 ? 'decides' : 'decide'} on changes now\n`,
+  ];
+  const of = `of ${grouped(partitions)} partitions`;
+  const buckets = copies === 1 ? '1 copy' : `${copies} copies`;
+  if (partitionsWithOneCopy > 0 && copies > 1)
+    lines.push(`! one copy is left of ${grouped(partitionsWithOneCopy)} ${of} of buckets with ${buckets}\n`);
+  if (partitionsWithoutCopy > 0)
+    lines.push(
+      `! no copy is left of ${grouped(partitionsWithoutCopy)} ${of} of buckets with ${buckets}: their keys are lost\n`,
+    );
+  return lines.join('');
+}
+
+/** The members and the change in JSON answers. `liveness`: of members, by id, where it was asked for. */
+export function clusterStatusJson(status: ClusterStatus, liveness?: ReadonlyMap<string, string>): object {
+  const { clusterId, mapNumber, members, change, waitsFor, droppedBuckets } = status;
+  return {
+    clusterId,
+    mapNumber,
+    members: members.map((member) => ({
+      ...member,
+      state: stateText(member),
+      ...(liveness && { liveness: liveness.get(member.id) ?? null }),
+      progress: member.progress ?? null,
+    })),
+    change:
+      change === undefined
+        ? null
+        : {
+            state: endingText(change),
+            step: change.step === ChangeStep.CHANGE_STEP_UNSPECIFIED ? null : stepText(change.step),
+            mapNumber: change.mapNumber,
+            durationMs: durationMs(change) ?? null,
+            buckets: change.buckets,
+          },
+    waitsFor,
+    droppedBuckets,
+  };
+}
+
+export function clusterStatusText(
+  status: ClusterStatus,
+  liveness: ReadonlyMap<string, string>,
+  flags: RepeatedFlags,
+  columns: number,
+): string {
+  const isSilent = ({ id }: ClusterMember): boolean => (liveness.get(id) ?? 'up') !== 'up';
+  const rows = status.members.map((member) => [
+    member.id,
+    isSilent(member) ? `${stateText(member)}, ${liveness.get(member.id)}` : stateText(member),
+    member.address,
+    member.zone,
+    String(member.weight),
+    `${(member.ownedFraction * 100).toFixed(1)} %`,
+    copiedText(member),
+  ]);
+  const waiting = status.members.filter(({ state }) => state === MemberState.MEMBER_STATE_WAITING);
+  return [
+    `cluster ${status.clusterId}, ${isUnderWay(status) ? progressText(status) : endText(status)}\n`,
+    ...(status.change?.buckets ?? []).map(
+      ({ name, copiesBefore, copiesAfter }) =>
+        `bucket ${name}: ${copiesBefore} ${copiesBefore === 1 ? 'copy' : 'copies'} of each key, then ${copiesAfter}\n`,
+    ),
+    ...status.droppedBuckets.map(
+      (name) => `bucket ${name} was deleted: its name is free when all members have dropped its keys\n`,
+    ),
+    plainTable(['node', 'state', 'clients', 'zone', 'weight', 'owns', 'moved'], rows, columns),
+    ...waiting.map(
+      ({ id }) => `${id} waits to be added: ${clusterCommand(flags, 'cluster', 'plan', '--add', id)}\n`,
+    ),
+    ...status.members.filter(isSilent).map((member) => silentText(member, status, flags)),
+  ].join('');
+}
+
+function silentText(member: ClusterMember, status: ClusterStatus, flags: RepeatedFlags): string {
+  const words = giveUpWords(member, status);
+  if (words === undefined) return `${member.id} does not respond\n`;
+  return `${member.id} does not respond. If it will never come back: ${clusterCommand(flags, 'cluster', ...words)}\n`;
+}
+
+/** The `kindred cluster` command that continues without a member. Undefined if a replacement node has to be started first. */
+function giveUpWords({ id, state }: ClusterMember, { members, change }: ClusterStatus): string[] | undefined {
+  // A cleanup step accepts no plans. There, `abort --lost` only stops waiting for the node.
+  const isLeaving = state === MemberState.MEMBER_STATE_LEAVING;
+  if (
+    state === MemberState.MEMBER_STATE_JOINING ||
+    (isLeaving && change?.step === ChangeStep.CHANGE_STEP_TIDY)
+  )
+    return ['abort', '--lost', id];
+  if (isLeaving) return ['plan', '--lost', id];
+  const waiting = members.find((member) => member.state === MemberState.MEMBER_STATE_WAITING);
+  return waiting && ['plan', '--replace', `${id}=${waiting.id}`, '--lost', id];
+}
+
+/** `map 2: copying, 43 %, 1.2 GB, 12m left`, and what the change waits for. */
+export function progressText(status: ClusterStatus): string {
+  const { mapNumber, change, members, waitsFor } = status;
+  const own = members.flatMap(({ progress }) => progress ?? []);
+  const partitions = sum(own.map((one) => one.partitions));
+  const done = sum(own.map((one) => one.partitionsDone));
+  const parts = [`map ${mapNumber}: ${activity(change?.step)}`];
+  if (partitions > 0) parts.push(`${Math.floor((done / partitions) * 100)} %`);
+  const bytes = sum(own.map((one) => one.bytes));
+  if (bytes > 0) parts.push(roundBytesText(bytes));
+  const takenMs = change === undefined ? undefined : durationMs(change);
+  // Before that, the estimate would jump.
+  if (
+    change?.step === ChangeStep.CHANGE_STEP_COPY &&
+    takenMs !== undefined &&
+    done > partitions / 50 &&
+    done < partitions
+  ) {
+    parts.push(`${formatDurationMs((takenMs * (partitions - done)) / done)} left`);
+  }
+  const isNew = takenMs !== undefined && takenMs < connectedWithinMs;
+  const reasons = waitsFor.filter(
+    // The percentage says as much as `copying`.
+    (reason) => !reason.endsWith(': copying') && !(isNew && reason.endsWith('cannot be reached')),
+  );
+  return [parts.join(', '), ...reasons].join('; ');
+}
+
+/** `map 5: the change is done, after 2h 4m`. */
+export function endText({ mapNumber, change }: ClusterStatus): string {
+  if (change === undefined) return `map ${mapNumber}: no change is under way`;
+  const takenMs = durationMs(change);
+  const after = takenMs === undefined ? '' : `, after ${formatDurationMs(takenMs)}`;
+  const aborted = change.state === ClusterChange_State.STATE_ABORTED;
+  return `map ${mapNumber}: the change ${aborted ? 'was taken back' : 'is done'}${after}`;
+}
+
+const activities: ReadonlyMap<ChangeStep | undefined, string> = new Map([
+  [ChangeStep.CHANGE_STEP_COPY, 'copying'],
+  [ChangeStep.CHANGE_STEP_BOTH, 'switching to the new owners'],
+  [ChangeStep.CHANGE_STEP_TIDY, 'former owners hand over what they still hold'],
+]);
+
+function activity(step: ChangeStep | undefined): string {
+  return activities.get(step) ?? 'the change goes on';
+}
+
+/** `1,200 of 2,943 partitions, 3.1 GB`. */
+function copiedText({ progress }: ClusterMember): string {
+  if (progress === undefined || progress.partitions === 0) return '-';
+  const { partitions, partitionsDone, bytes } = progress;
+  return `${grouped(partitionsDone)} of ${grouped(partitions)} partitions, ${roundBytesText(bytes)}`;
+}
+
+/** `member`, `waiting`, `joining`, `leaving`. */
+function stateText({ state }: ClusterMember): string {
+  return memberStateToJSON(state)
+    .replace(/^MEMBER_STATE_/, '')
+    .toLowerCase();
+}
+
+/** `running`, `done`, `aborted`. */
+function endingText({ state }: ClusterChange): string {
+  return clusterChange_StateToJSON(state)
+    .replace(/^STATE_/, '')
+    .toLowerCase();
+}
+
+/** `copy`, `both`, `tidy`. */
+function stepText(step: ChangeStep): string {
+  return changeStepToJSON(step)
+    .replace(/^CHANGE_STEP_/, '')
+    .toLowerCase();
+}
+
+function durationMs({ duration }: ClusterChange): number | undefined {
+  return duration === undefined ? undefined : duration.seconds * 1000 + duration.nanos / 1e6;
+}
+
+function sum(numbers: readonly number[]): number {
+  return numbers.reduce((total, one) => total + one, 0);
+}

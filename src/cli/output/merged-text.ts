@@ -1,0 +1,47 @@
+/** How values that merge by themselves look: to people, and as the stable JSON of `--json`. */
+
+import type { MergedValue } from '../../gen/kindred/v1/types.ts';
+import { previewBytes, previewValue, quote, toJsonBytes } from './bytes-text.ts';
+
+/** Names of the types as in `kindred update` and the API. */
+const numbers = { count: 'count', countUp: 'count_up', atLeast: 'at_least', atMost: 'at_most' } as const;
+const sets = { set: 'set', onceSet: 'once_set' } as const;
+
+/** A line for each field: `count 3`, `pages/home count 2`, `tags set "blue" "red"`. `length` truncates each value. */
+export function mergedLines(value: MergedValue, length?: number, path: readonly string[] = []): string[] {
+  const lines: string[] = [];
+  const add = (type: string, text: string): number => {
+    // Quoted where a terminal would obey it, or a reader take it for something else.
+    const names = path.map((name) => (/^[\w.:@-]+$/.test(name) ? name : quote(name))).join('/');
+    return lines.push([names, type, text].filter((part) => part !== '').join(' '));
+  };
+  for (const [field, name] of Object.entries(numbers)) {
+    const number = value[field as keyof typeof numbers];
+    if (number !== undefined) add(name, number);
+  }
+  if (value.flag !== undefined) add('flag', value.flag ? 'on' : 'off');
+  if (value.assign !== undefined) add('assign', previewValue(value.assign.data, length));
+  for (const [field, name] of Object.entries(sets)) {
+    const members = value[field as keyof typeof sets]?.members;
+    if (members !== undefined) add(name, members.map((member) => previewBytes(member, length)).join(' '));
+  }
+  for (const [name, below] of Object.entries(value.fields))
+    lines.push(...mergedLines(below, length, [...path, name]));
+  return lines;
+}
+
+/** Only what is set, under the names of the API. Numbers are text, because they may have 64 bits. */
+export function mergedJson(value: MergedValue): object {
+  const json: Record<string, unknown> = {};
+  for (const field of Object.keys(numbers) as (keyof typeof numbers)[])
+    if (value[field] !== undefined) json[field] = value[field];
+  if (value.flag !== undefined) json['flag'] = value.flag;
+  if (value.assign !== undefined) json['assign'] = toJsonBytes(value.assign.data);
+  for (const field of Object.keys(sets) as (keyof typeof sets)[]) {
+    const members = value[field]?.members;
+    if (members !== undefined) json[field] = members.map(toJsonBytes);
+  }
+  const fields = Object.entries(value.fields).map(([name, below]) => [name, mergedJson(below)]);
+  if (fields.length > 0) json['fields'] = Object.fromEntries(fields);
+  return json;
+}

@@ -1,0 +1,40 @@
+/** One line on the terminal that tells how far something is. */
+
+import { grouped } from '../../core/coordinator/failure.ts';
+import { redrawLine, type Terminal } from './terminal.ts';
+
+const everyMs = 200;
+
+export class ProgressLine {
+  readonly #terminal: Terminal;
+  readonly #isShown: boolean;
+  #shownMs = 0;
+
+  /** `json`: whoever asked for JSON wants no other text. */
+  constructor(terminal: Terminal, json: boolean | undefined) {
+    this.#terminal = terminal;
+    this.#isShown = terminal.errIsTerminal && json !== true;
+  }
+
+  show(text: () => string): void {
+    const nowMs = performance.now();
+    if (!this.#isShown || nowMs - this.#shownMs < everyMs) return;
+    this.#shownMs = nowMs;
+    redrawLine(this.#terminal, text());
+  }
+
+  clear(): void {
+    if (this.#isShown && this.#shownMs > 0) redrawLine(this.#terminal, '');
+    this.#shownMs = 0;
+  }
+}
+
+/** `1 record`, `1,234 records`. */
+export function recordsText(count: number): string {
+  return `${grouped(count)} ${count === 1 ? 'record' : 'records'}`;
+}
+
+/** `  7 %`. */
+export function percentText(fraction: number): string {
+  return `${Math.floor(fraction * 100)} %`.padStart(5);
+}

@@ -1,0 +1,142 @@
+/** From the command line of `kindred server` to a checked configuration. */
+
+import { readFileSync } from 'node:fs';
+import { type Command, Option } from 'commander';
+import type { Config } from '../../config/config.ts';
+import { ConfigError } from '../../config/config-error.ts';
+import { type ConfigFile, decodeConfigFile } from '../../config/config-file.ts';
+import { type ConfigFlag, parseConfig, parseJoinFlag, parseMemberFlag } from '../../config/parse-config.ts';
+import { expandHome, resolveDataPath } from '../home-path.ts';
+import { collect } from '../client/request-options.ts';
+import type { Terminal } from '../output/terminal.ts';
+
+/** Flags of `kindred server`, by the names commander gives them. */
+export interface ServerFlags {
+  readonly config?: string;
+  readonly node?: string;
+  readonly clusterId?: string;
+  readonly replication?: string;
+  readonly member: readonly string[];
+  readonly join?: readonly string[];
+  readonly listen?: string;
+  readonly data?: string;
+  readonly engine?: string;
+  readonly logLevel?: string;
+  readonly logFormat?: string;
+  readonly set: readonly string[];
+}
+
+/** Adds the options that set knobs. Every knob can be set with `--set`; the common ones have names of their own. */
+export function addServerOptions(command: Command): Command {
+  return command
+    .option('-c, --config <file>', 'YAML configuration file (default: $KINDRED_CONFIG)')
+    .option('-n, --node <id>', 'ID of the member to run')
+    .option('--cluster-id <id>', 'name of the cluster, which must be the same on all nodes')
+    .option('--replication <count>', 'replication factor (N)')
+    .addOption(
+      new Option(
+        '-m, --member <member>',
+        'a member, as id@host[:client[:peer[:http]]][/zone][*weight]; repeat for each member, including this node',
+      )
+        .argParser(collect)
+        .default([], 'this node alone'),
+    )
+    .addOption(
+      new Option(
+        '--join <host:port>',
+        'wait to be added to a running cluster, given the peer address of any member (port 7500 if omitted); repeatable, and safe to keep after the node has joined',
+      )
+        .argParser(collect)
+        .default([], 'none'),
+    )
+    .option('--listen <address>', "address to bind to (default: this member's host)")
+    .option('-d, --data <directory>', 'data directory of this node')
+    .addOption(new Option('--engine <kind>', 'storage engine').choices(['lsm', 'btree', 'memory']))
+    .option('--log-level <level>', 'log level: fatal, error, warn, info, debug, trace or silent')
+    .option('--log-format <format>', 'log format: pretty or json')
+    .addOption(
+      new Option(
+        '-s, --set <path=value>',
+        'override any setting, such as timeouts.request_ms=3000; repeatable',
+      )
+        .argParser(collect)
+        .default([], 'none'),
+    );
+}
+
+/** The arguments that mean these flags. */
+export function serverArguments(flags: ServerFlags): string[] {
+  const named: readonly (readonly [name: string, value: string | undefined])[] = [
+    ['--config', flags.config],
+    ['--node', flags.node],
+    ['--cluster-id', flags.clusterId],
+    ['--replication', flags.replication],
+    ['--listen', flags.listen],
+    ['--data', flags.data],
+    ['--engine', flags.engine],
+    ['--log-level', flags.logLevel],
+    ['--log-format', flags.logFormat],
+  ];
+  return [
+    ...named.flatMap(([name, value]) => (value === undefined ? [] : [name, value])),
+    ...flags.member.flatMap((member) => ['--member', member]),
+    ...(flags.join ?? []).flatMap((seed) => ['--join', seed]),
+    ...flags.set.flatMap((setting) => ['--set', setting]),
+  ];
+}
+
+/** The configuration that flags, environment and file make together. Throws ConfigError. */
+export function loadConfig(
+  flags: ServerFlags,
+  terminal: Pick<Terminal, 'environment' | 'outIsTerminal'>,
+): { readonly config: Config; readonly warnings: readonly string[] } {
+  // `--config "$FILE"` with a variable that was never set must not start a node with defaults.
+  if (flags.config === '') throw new ConfigError(['--config is empty: name a file, or leave it out']);
+  const name = flags.config ?? terminal.environment['KINDRED_CONFIG'];
+  return parseConfig({
+    file: name === undefined || name === '' ? undefined : openConfigFile(name),
+    environment: terminal.environment,
+    flags: configFlags(flags),
+    terminal: terminal.outIsTerminal,
+    resolvePath: resolveDataPath,
+  });
+}
+
+function openConfigFile(name: string): ConfigFile {
+  let bytes: Uint8Array;
+  try {
+    bytes = readFileSync(expandHome(name));
+  } catch (cause) {
+    throw new ConfigError([`${name}: cannot be read: ${(cause as Error).message}`], { cause });
+  }
+  return decodeConfigFile(name, bytes);
+}
+
+function configFlags(flags: ServerFlags): ConfigFlag[] {
+  const named: readonly (readonly [path: string, value: string | undefined, name: string])[] = [
+    ['node', flags.node, '--node'],
+    ['cluster.id', flags.clusterId, '--cluster-id'],
+    ['cluster.replication', flags.replication, '--replication'],
+    ['listen.host', flags.listen, '--listen'],
+    ['storage.path', flags.data, '--data'],
+    ['storage.engine', flags.engine, '--engine'],
+    ['log.level', flags.logLevel, '--log-level'],
+    ['log.format', flags.logFormat, '--log-format'],
+  ];
+  const result: ConfigFlag[] = [];
+  for (const setting of flags.set) {
+    const split = setting.indexOf('=');
+    if (split < 1)
+      throw new ConfigError([`--set ${setting}: must be path=value, as timeouts.request_ms=3000`]);
+    const path = setting.slice(0, split);
+    result.push({ path, value: setting.slice(split + 1), name: `--set ${path}` });
+  }
+  for (const [path, value, name] of named) if (value !== undefined) result.push({ path, value, name });
+  if (flags.member.length > 0) {
+    result.push({ path: 'members', value: flags.member.map(parseMemberFlag), name: '--member' });
+  }
+  if (flags.join !== undefined && flags.join.length > 0) {
+    result.push({ path: 'join', value: flags.join.map(parseJoinFlag), name: '--join' });
+  }
+  return result;
+}

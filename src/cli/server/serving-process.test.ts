@@ -1,0 +1,57 @@
+/** What a command that serves does with its output and with errors, seen from outside: each test runs a small program. */
+
+import { type ChildProcessByStdio, spawn } from 'node:child_process';
+import type { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { expect, test } from 'vitest';
+
+/** Runs a program that imports from `src/`. */
+function run(program: string): ChildProcessByStdio<null, Readable, Readable> {
+  const source = program.replaceAll("from 'src/", `from '${new URL('../../', import.meta.url).href}`);
+  return spawn(process.execPath, ['--input-type=module', '--eval', source], {
+    stdio: ['ignore', 'pipe', 'pipe'],
+  });
+}
+
+async function outcomeOf(
+  child: ReturnType<typeof run>,
+): Promise<{ out: string; err: string; code: number | null }> {
+  const code = new Promise<number | null>((resolve) => child.once('close', resolve));
+  const [out, err] = await Promise.all([text(child.stdout), text(child.stderr)]);
+  return { out, err, code: await code };
+}
+
+test('the last lines before an exit reach a reader that is slower than they are written', async () => {
+  const lines = 2_000;
+  const { out, err, code } = await outcomeOf(
+    run(`
+      import { systemEnv } from 'src/env/system-env.ts';
+      import { openServingOutput } from 'src/cli/server/serving-output.ts';
+      const output = openServingOutput(process.stdout, { timers: systemEnv().timers, onRecovered() {} });
+      for (let line = 0; line < ${lines}; line++) output.write('x'.repeat(99) + '\\n');
+      output.write('the reason\\n');
+      process.exit(3);`),
+  );
+  expect(err).toBe('');
+  expect(out.length).toBe(lines * 100 + 'the reason\n'.length);
+  expect(out.endsWith('the reason\n')).toBe(true);
+  expect(code).toBe(3);
+});
+
+test('a connection that breaks where nobody listens ends nothing, and a defect still does', async () => {
+  const { out, err, code } = await outcomeOf(
+    run(`
+      import { createServer, connect } from 'node:net';
+      import { surviveBrokenConnections } from 'src/cli/server/uncaught-errors.ts';
+      surviveBrokenConnections({
+        onBrokenConnection(error) {
+          console.log('broken', error.code);
+          setImmediate(() => { throw new TypeError('a mistake'); });
+        },
+        onDefect: (error) => console.log('defect', error.message),
+      });
+      const server = createServer((socket) => socket.resetAndDestroy());
+      server.listen(0, '127.0.0.1', () => connect(server.address().port, '127.0.0.1'));`),
+  );
+  expect({ out, err, code }).toEqual({ out: 'broken ECONNRESET\ndefect a mistake\n', err: '', code: 1 });
+});

@@ -1,0 +1,207 @@
+import { expect, test } from 'vitest';
+import {
+  bucket,
+  type Coordinate,
+  CoordinatedCluster,
+  madeOf,
+  queued,
+  recordKey,
+  recordOf,
+} from '../../test/support/clusters/coordinated-cluster.ts';
+import type { FakeReplica } from '../../test/support/fakes/fake-replica.ts';
+import { nodeId } from '../core/identity.ts';
+import type { MergeOptions } from './replica-client.ts';
+
+for (const [how, down, known] of [
+  ['is restored first', '', true],
+  ['that the others do not know is forgotten', '', false],
+  ['is kept where another home is down', 'c', true],
+] as const) {
+  test(`a damaged record of this node ${how}`, async () => {
+    const cluster = new CoordinatedCluster('abc');
+    for (const node of down) cluster.down.add(nodeId(node));
+    const own = cluster.of('a');
+    own.reading = 'record-damaged';
+    if (known) cluster.of('b').record = recordOf(5);
+    const forgot: boolean[] = [];
+    cluster.coordinate = (_key, _intent, { forgetDamaged }) => {
+      forgot.push(forgetDamaged);
+      const isDamaged = own.record === undefined && !forgetDamaged;
+      return queued(isDamaged ? { kind: 'damaged' } : madeOf(recordOf(9)));
+    };
+    const result = await cluster.end(cluster.write('quorum'));
+    expect(forgot).toEqual([false, !known]);
+    expect(result).toMatchObject(
+      down === '' ? { kind: 'written' } : { kind: 'storage-failed', outcome: 'not-applied' },
+    );
+    expect(own.record).toEqual(known && down === '' ? recordOf(5) : undefined);
+  });
+}
+
+test('a write is not made from nothing where its damaged record was not restored in time', async () => {
+  const cluster = new CoordinatedCluster('abcde');
+  for (const node of 'bcd') cluster.of(node).record = recordOf(5);
+  const own = cluster.of('a');
+  own.reading = 'record-damaged';
+  const last = cluster.of('e');
+  last.reading = 'timed-out';
+  const read = last.read.bind(last);
+  last.read = (...call) => {
+    // The damage is known, and this process stands still for longer than a repair may take.
+    if (last.calls.length > 0) cluster.env.advance(6_000);
+    read(...call);
+  };
+  const forgot: boolean[] = [];
+  cluster.coordinate = (_key, _intent, { forgetDamaged }) => {
+    forgot.push(forgetDamaged);
+    const isDamaged = own.record === undefined && !forgetDamaged;
+    return queued(isDamaged ? { kind: 'damaged' } : madeOf(recordOf(9)));
+  };
+  const deadlineMs = cluster.env.clock.monotonicMs() + 30_000;
+  expect(await cluster.end(cluster.write('quorum', { deadlineMs }))).toMatchObject({
+    kind: 'storage-failed',
+    outcome: 'not-applied',
+  });
+  expect(forgot).toEqual([false, false]);
+});
+
+test('a home whose record is damaged takes no write, and is repaired', async () => {
+  const cluster = new CoordinatedCluster('abc');
+  for (const node of ['a', 'b']) cluster.of(node).record = recordOf(9);
+  cluster.of('c').merging = 'record-damaged';
+  cluster.of('c').reading = 'record-damaged';
+  expect(await cluster.end(cluster.write('quorum'))).toMatchObject({ report: { acked: 2 } });
+  expect(cluster.of('c').calls).toEqual(['merge', 'digest', 'digest', 'merge']);
+});
+
+/** A version that the other homes are sent after this node has stored it. */
+const madeBefore: Coordinate = () => queued({ ...madeOf(recordOf(9)), replayed: true });
+
+for (const isRestored of [true, false]) {
+  test(`a write whose record was damaged here meanwhile is ${isRestored ? 'stored again before' : 'unknown: no'} answer`, async () => {
+    const cluster = new CoordinatedCluster('abc');
+    const [own, other] = [cluster.of('a'), cluster.of('b')];
+    if (!isRestored) own.merging = 'record-damaged';
+    cluster.coordinate = madeBefore;
+    const merge = other.merge.bind(other);
+    other.merge = (...call) => {
+      // Stored here, and found damaged before the first other home has it: others restore it from what they hold.
+      cluster.damage++;
+      merge(...call);
+    };
+    expect(await cluster.end(cluster.write('quorum'))).toMatchObject(
+      isRestored ? { kind: 'written', report: { acked: 3 } } : { kind: 'storage-failed', outcome: 'unknown' },
+    );
+    expect(own.calls).toContain('merge');
+    expect(own.record).toEqual(isRestored ? recordOf(9) : undefined);
+  });
+}
+
+test('a write whose record was damaged here is given up at once where too few others can restore it', async () => {
+  const cluster = new CoordinatedCluster('abc');
+  const [own, other] = [cluster.of('a'), cluster.of('b')];
+  own.merging = 'record-damaged';
+  own.reading = 'record-damaged';
+  cluster.of('c').reading = 'record-damaged';
+  cluster.coordinate = madeBefore;
+  const merge = other.merge.bind(other);
+  other.merge = (...call) => {
+    cluster.damage++;
+    merge(...call);
+  };
+  expect(await cluster.end(cluster.write('quorum'))).toMatchObject({
+    kind: 'storage-failed',
+    outcome: 'unknown',
+  });
+  expect(own.calls.filter((call) => call === 'merge')).toHaveLength(1);
+});
+
+test('a damaged record is restored from what the others hold once the damage is known', async () => {
+  const cluster = new CoordinatedCluster('abc');
+  const [other, damaged] = [cluster.of('b'), cluster.of('c')];
+  for (const node of ['a', 'b']) cluster.of(node).record = recordOf(5);
+  damaged.reading = 'record-damaged';
+  const read = damaged.read.bind(damaged);
+  damaged.read = (...call) => {
+    // Acknowledged by this home and the damaged one after the other was read, and before the damage was met.
+    other.record = recordOf(5, 6);
+    read(...call);
+  };
+  const origins = new Map(['a', 'c'].map((name) => [name, new Set<string>()]));
+  for (const [name, seen] of origins) {
+    const replica = cluster.of(name);
+    const merge = replica.merge.bind(replica);
+    replica.merge = (key, bytes, options, ...rest) => {
+      seen.add((options as MergeOptions).origin);
+      merge(key, bytes, options, ...rest);
+    };
+  }
+  cluster.coordinator.repairLater(bucket, recordKey);
+  while (cluster.coordinator.repairsPending > 0) await Promise.resolve();
+  expect(damaged.record).toEqual(recordOf(5, 6));
+  // One that is only behind may have rotted since it was read: it is not restored from that.
+  expect([...origins].map(([name, seen]) => [name, ...seen])).toEqual([
+    ['a', 'read-repair'],
+    ['c', 'restore'],
+  ]);
+});
+
+test('a read at ALL fails at a damaged record, and has it repaired', async () => {
+  const cluster = new CoordinatedCluster('abc');
+  for (const node of ['a', 'b']) cluster.of(node).record = recordOf(9);
+  cluster.of('c').reading = 'record-damaged';
+  expect(await cluster.end(cluster.read('all'))).toMatchObject({ kind: 'replica-failure', answered: 2 });
+  expect(cluster.of('c').calls).toContain('merge');
+});
+
+test('a damaged record is given up once all other homes have said that they hold nothing, and not before', async () => {
+  const cluster = new CoordinatedCluster('abc');
+  const [a, b, c] = ['a', 'b', 'c'].map((name) => cluster.of(name)) as [
+    FakeReplica,
+    FakeReplica,
+    FakeReplica,
+  ];
+  const repaired = async (): Promise<number> => {
+    cluster.givenUp = 0;
+    cluster.coordinator.repairLater(bucket, recordKey);
+    while (cluster.coordinator.repairsPending > 0) {
+      cluster.env.advance(1_000);
+      await Promise.resolve();
+    }
+    return cluster.givenUp;
+  };
+  expect(await repaired()).toBe(0);
+  a.reading = 'record-damaged';
+  expect(await repaired()).toBe(1);
+  // Each of these might know what it was.
+  b.record = recordOf(5);
+  expect(await repaired()).toBe(0);
+  b.record = undefined;
+  c.reading = 'silent';
+  expect(await repaired()).toBe(0);
+  c.reading = 'answer';
+  cluster.down.add(c.node);
+  expect(await repaired()).toBe(0);
+  cluster.down.clear();
+  // Another's it is not for this node to give up.
+  a.reading = 'answer';
+  b.reading = 'record-damaged';
+  expect(await repaired()).toBe(0);
+});
+
+test.each([true, false])(
+  'a damaged record that nobody else has is given up if its bucket still exists: %s',
+  async (exists) => {
+    const cluster = new CoordinatedCluster('abc');
+    cluster.of('a').reading = 'record-damaged';
+    const last = cluster.of('c');
+    const read = last.read.bind(last);
+    last.read = (...call) => {
+      if (!exists) cluster.layout.ownerClassOf = () => undefined;
+      read(...call);
+    };
+    cluster.coordinator.repairLater(bucket, recordKey);
+    for (let turn = 0; turn < 20; turn++) await cluster.end(Promise.resolve());
+    expect(cluster.givenUp).toBe(exists ? 1 : 0);
+  },
+);

@@ -1,0 +1,154 @@
+/**
+ * New buckets, and new settings of one. As long as no key gets another owner by that, it takes a single map. During a change both
+ * arrangements get it. Under `both` it waits, because a new map would begin all comparisons anew.
+ *
+ * Another number of copies is a change of owners, and goes through the steps of one (change-steps.ts).
+ */
+
+import { grouped } from '../coordinator/failure.ts';
+import { ballotBound } from '../linearizable/revision-floor.ts';
+import type { Bucket } from '../layout/bucket.ts';
+import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
+import type { Arrangement, ClusterMap } from './cluster-map.ts';
+import { hasSameOwners } from '../layout/same-owners.ts';
+
+export type BucketChange =
+  | { readonly kind: 'changed'; readonly map: MapDraft }
+  /** The bucket already has these settings. A new map would only delay a change that is under way. */
+  | { readonly kind: 'unchanged' }
+  | BucketRefusal;
+
+interface BucketRefusal {
+  readonly kind: 'refused';
+  readonly cause: 'request' | 'state';
+  readonly reason: string;
+}
+
+/** What may be changed of a bucket. */
+export type BucketSettings = Partial<Omit<Bucket, 'name' | 'conflictPolicy'>>;
+
+/** The most buckets that a cluster can have, including `default`. */
+const bucketsMax = 1_000;
+
+export function addBucket(map: ClusterMap, bucket: Bucket): BucketChange {
+  if (map.present.buckets.some(({ name }) => name === bucket.name)) {
+    return refused('state', `there is a bucket ${bucket.name} already`);
+  }
+  if (map.deleted?.some(({ name, isGone }) => name === bucket.name && !isGone) === true) {
+    const reason = `a bucket ${bucket.name} was deleted, and members still drop its keys: try again when "cluster status" names it no more`;
+    return refused('state', reason);
+  }
+  const count = map.present.buckets.length;
+  if (count >= bucketsMax) {
+    const reason = `the cluster has ${grouped(count)} buckets, and the limit is ${grouped(bucketsMax)}. Delete a bucket first`;
+    return refused('state', reason);
+  }
+  const members = Math.min(...arrangementsOf(map).map((arrangement) => arrangement.members.length));
+  const problem = copiesProblem(bucket.replication, members);
+  if (problem !== undefined) return refused('state', problem);
+  return withBuckets(map, (buckets) => [...buckets, bucket].sort((a, b) => (a.name < b.name ? -1 : 1)));
+}
+
+export function changeBucket(
+  map: ClusterMap,
+  name: string,
+  { replication, ...settings }: BucketSettings,
+): BucketChange {
+  const { present, change } = map;
+  // What the cluster is to be.
+  const next = change === undefined || change.step === 'tidy' ? present : change.other;
+  const bucket = next.buckets.find((each) => each.name === name);
+  if (bucket === undefined) return refused('request', `there is no bucket ${name}`);
+  const withSettings = (buckets: readonly Bucket[]): readonly Bucket[] =>
+    buckets.map((each) => (each.name === name ? { ...each, ...settings } : each));
+  if (
+    replication !== undefined &&
+    replication !== bucket.replication &&
+    bucket.conflictPolicy === 'linearizable'
+  ) {
+    const reason = `${name} is linearizable, and such a bucket keeps its ${bucket.replication} copies: create another bucket`;
+    return refused('request', reason);
+  }
+  if (replication === undefined || replication === bucket.replication) {
+    const isSame = JSON.stringify(bucket) === JSON.stringify({ ...bucket, ...settings });
+    return isSame ? { kind: 'unchanged' } : withBuckets(map, withSettings);
+  }
+  if (change !== undefined && change.step !== 'copy') {
+    const reason = 'a change is about to end: try again when "cluster status" shows none';
+    return refused('state', reason);
+  }
+  const problem = copiesProblem(replication, next.members.length);
+  if (problem !== undefined) return refused('state', problem);
+  const other = {
+    ...next,
+    buckets: withSettings(next.buckets).map((each) => (each.name === name ? { ...each, replication } : each)),
+  };
+  if (hasSameOwners({ present, change: undefined }, { present: other, change: undefined })) {
+    return refused('state', 'this is how it was before the change that is under way: abort that');
+  }
+  const changed = { ...map, present: { ...present, buckets: withSettings(present.buckets) } };
+  return { kind: 'changed', map: beginChange(changed, other, { nodes: [], stores: [] }) };
+}
+
+/** The bucket is gone at once, and its name is free when no member holds anything of it: see `deleted-buckets.ts`. */
+export function deleteBucket(
+  map: ClusterMap,
+  name: string,
+  recentRevision: number,
+  nowMicros: number,
+): BucketChange {
+  if (name === 'default') return refused('request', 'every cluster has the bucket default');
+  const deleted = map.present.buckets.find((bucket) => bucket.name === name);
+  if (deleted === undefined) return refused('request', `there is no bucket ${name}`);
+  const changed = withBuckets(map, (buckets) => buckets.filter((bucket) => bucket.name !== name));
+  if (changed.kind !== 'changed') return changed;
+  const others = map.deleted?.filter((bucket) => bucket.name !== name) ?? [];
+  const draft = { ...changed.map, deleted: [...others, { name, by: changed.map.number, isGone: false }] };
+  if (deleted.conflictPolicy !== 'linearizable') return { kind: 'changed', map: draft };
+  // A new bucket with this name must not accept or issue the revisions of the deleted one.
+  const roundsFrom = Math.max(map.roundsFrom ?? 0, ballotBound(recentRevision, nowMicros));
+  return { kind: 'changed', map: { ...draft, roundsFrom } };
+}
+
+/** The map under which all new revisions of linearizable keys are greater than `revision`. See `revision-floor.ts`. */
+export function advanceRevisions(map: ClusterMap, revision: number, nowMicros: number): BucketChange {
+  const roundsFrom = ballotBound(revision, nowMicros);
+  if (roundsFrom <= (map.roundsFrom ?? 0)) return { kind: 'unchanged' };
+  const changed = withBuckets(map, (buckets) => buckets);
+  return changed.kind === 'changed' ? { kind: 'changed', map: { ...changed.map, roundsFrom } } : changed;
+}
+
+/** Why a cluster with so many members cannot have a bucket with so many copies. */
+export function copiesProblem(copies: number, members: number): string | undefined {
+  if (copies <= members) return undefined;
+  return `a bucket with ${copies} copies needs as many members, and the cluster has ${members}: add members first`;
+}
+
+function arrangementsOf({ present, change }: ClusterMap): readonly Arrangement[] {
+  return change === undefined ? [present] : [present, change.other];
+}
+
+function withBuckets(
+  map: ClusterMap,
+  changed: (buckets: readonly Bucket[]) => readonly Bucket[],
+): BucketChange {
+  const { present, change } = map;
+  if (change?.step === 'both') {
+    return refused('state', 'owners are changing at this moment, which takes some seconds: try again then');
+  }
+  const withNew = (arrangement: Arrangement): Arrangement => ({
+    ...arrangement,
+    buckets: changed(arrangement.buckets),
+  });
+  return {
+    kind: 'changed',
+    map: followedBy(map, {
+      present: withNew(present),
+      change: change && { ...change, other: withNew(change.other) },
+    }),
+  };
+}
+
+function refused(cause: BucketRefusal['cause'], reason: string): BucketRefusal {
+  return { kind: 'refused', cause, reason };
+}

@@ -1,0 +1,147 @@
+import { expect, test } from 'vitest';
+import { loadHash64 } from '../../env/xxhash.ts';
+import { nodeId } from '../identity.ts';
+import type { Bucket } from '../layout/bucket.ts';
+import { type ChangeRequest, type PlannedChange, planChange } from './change-plan.ts';
+import { beginChange, nextStepOf } from './change-steps.ts';
+import type { ClusterMap, MapMember } from './cluster-map.ts';
+
+const hash = await loadHash64();
+const member = (id: string): MapMember => ({
+  id: nodeId(id),
+  host: `127.0.0.${id.slice(1)}`,
+  clientPort: 1,
+  peerPort: 2,
+  httpPort: 3,
+  zone: `zone-${id}`,
+  weight: 1,
+});
+const bucket = { name: 'default', replication: 3 } as Bucket;
+const settled: ClusterMap = {
+  number: 3,
+  clusterId: 'blue',
+  partitions: 4096,
+  replication: 3,
+  origin: '',
+  present: { members: ['n1', 'n2', 'n3'].map(member), buckets: [bucket] },
+  change: undefined,
+  deciders: [],
+  lost: [],
+};
+const [n1, n2, n4] = ['n1', 'n2', 'n4'].map(nodeId) as [MapMember['id'], MapMember['id'], MapMember['id']];
+
+function planned(
+  request: ChangeRequest,
+  map = settled,
+): Extract<PlannedChange, { readonly kind: 'planned' }> {
+  const plan = planChange(map, request, hash);
+  if (plan.kind === 'refused') throw new Error(plan.reason);
+  return plan;
+}
+
+const copying: ClusterMap = {
+  ...beginChange(settled, planned({ add: [member('n4')] }).next, { nodes: [], stores: [] }),
+  deciders: [],
+};
+
+const four = { ...settled, present: copying.change?.other ?? settled.present };
+
+test('a fourth member takes its share from all others, and nothing else moves', () => {
+  const { moves } = planned({ add: [member('n4')] });
+  const [first, second, third, fourth] = moves.members;
+  expect(moves.of).toBe(3 * 4096);
+  expect(fourth).toMatchObject({ node: 'n4', before: 0, after: moves.copies, gains: moves.copies });
+  expect(moves.copies).toBeGreaterThan(2_000);
+  expect(moves.copies).toBeLessThan(4_000);
+  for (const one of [first, second, third]) expect(one).toMatchObject({ before: 4096, gains: 0 });
+});
+
+test('a replacement takes exactly the partitions of the node that it replaces, and its weight', () => {
+  const by = { ...member('n5'), zone: 'zone-n2' };
+  const { next, moves, notes } = planned({ replace: [[n2, by]] }, four);
+  expect(next.members.map(({ id, ringName }) => ringName ?? id)).toEqual(['n1', 'n3', 'n4', 'n2']);
+  const { before } = moves.members.find(({ node }) => node === 'n2') ?? {};
+  expect(moves.copies).toBe(before);
+  expect(notes).toEqual([]);
+  // The name on the ring is taken, so a new n2 gets another.
+  const replaced = { ...four, present: next };
+  const again = planned({ add: [member('n2')] }, replaced).next.members;
+  expect(again.map(({ id, ringName }) => ringName ?? id)).toEqual(['n1', 'n2.2', 'n3', 'n4', 'n2']);
+});
+
+test.each<[string, ChangeRequest, ClusterMap]>([
+  [
+    '2 members cannot hold the 3 copies of bucket default: add other nodes in the same plan, or lower the copies first',
+    { remove: [n1] },
+    settled,
+  ],
+  [
+    'n1 is a member already: start the new node under another id, or replace n1',
+    { add: [member('n1')] },
+    settled,
+  ],
+  ['n4 is no member: members are n1, n2, n3', { remove: [n4] }, settled],
+  ['n4 is no member: members are n1, n2, n3', { weights: { n4: 2 } }, settled],
+  ['the weight of n1 must be from 0.1 to 10, not 11', { weights: { n1: 11 } }, settled],
+  ['the zone of n1 must have 1 to 64 characters', { zones: { n1: '' } }, settled],
+  ['n1 stays a member, so it cannot be lost: remove or replace it, too', { lost: [n1] }, settled],
+  ['this changes nothing', { weights: { n1: 1 } }, settled],
+  [
+    'n1 and n5 have the same address, 127.0.0.1:2',
+    { add: [{ ...member('n5'), host: '127.0.0.1' }] },
+    settled,
+  ],
+  ['n4 is being added already', { add: [member('n4')] }, copying],
+  ['this is how the cluster was before the change that is under way: abort that', { remove: [n4] }, copying],
+])('refused: %s', (reason, request, map) => {
+  expect(planChange(map, request, hash)).toMatchObject({ kind: 'refused', reason });
+});
+
+test('a plan during a copy starts from what that copy leads to, and later ones wait', () => {
+  const { next, moves } = planned({ add: [member('n5')] }, copying);
+  expect(next.members).toHaveLength(5);
+  expect(moves.members.filter(({ before }) => before === 0)).toHaveLength(2);
+  const reports = new Map(
+    ['n1', 'n2', 'n3', 'n4'].map((id, store) => [
+      nodeId(id),
+      { number: 4, store: store + 1, done: true, waitsFor: '', settledEpoch: 0, droppedUpTo: 0 },
+    ]),
+  );
+  const step = nextStepOf(copying, { reports, awayMs: () => 0 });
+  const both = step.kind === 'due' ? { ...step.map, deciders: [] } : copying;
+  expect(planChange(both, { add: [member('n5')] }, hash)).toMatchObject({ kind: 'refused', cause: 'state' });
+});
+
+test('a member that leaves may turn out to be lost', () => {
+  const { next } = planned({ remove: [n1] }, four);
+  const copy: ClusterMap = { ...four, change: { step: 'copy', other: next } };
+  expect(planned({ lost: [n1] }, copy).next).toEqual(next);
+  const known: ClusterMap = { ...four, change: { step: 'copy', other: next, without: [n1] } };
+  expect(planChange(known, { lost: [n1] }, hash)).toMatchObject({ reason: 'this changes nothing' });
+});
+
+test('says what an operator could miss', () => {
+  const single: ClusterMap = {
+    ...settled,
+    replication: 1,
+    present: { members: [member('n1')], buckets: [{ ...bucket, replication: 1 }] },
+  };
+  expect(planned({ add: [member('n2')] }, single).notes).toEqual([
+    'every key keeps 1 copy, however many members there are',
+  ]);
+  expect(planned({ remove: [n1], add: [member('n4')], lost: [n1] }).notes).toEqual([
+    'what only n1 had is lost: writes at ONE or ANY, and buffered ones',
+  ]);
+  const two = { ...single, present: { ...single.present, members: [member('n1'), member('n2')] } };
+  expect(planned({ remove: [n1], lost: [n1] }, two).notes).toContainEqual(
+    expect.stringMatching(
+      /^nobody else has a copy of \d+ of \d+ partitions of buckets with 1 copy: their keys are lost$/,
+    ),
+  );
+  const mixed = {
+    ...settled,
+    present: { ...settled.present, buckets: [bucket, { ...bucket, name: 'single', replication: 1 }] },
+  };
+  expect(planned({ weights: { n1: 0.1 } }, settled).notes).toEqual(['no data move']);
+  expect(planned({ weights: { n1: 0.1 } }, mixed).notes).toEqual(['only keys of buckets with 1 copy move']);
+});

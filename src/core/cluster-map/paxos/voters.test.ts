@@ -1,0 +1,85 @@
+import { expect, test } from 'vitest';
+import { nodeId } from '../../identity.ts';
+import type { Decider, MapMember } from '../cluster-map.ts';
+import { ballotAbove } from './ballot.ts';
+import { chooseDeciders, electorateOf, mayVote } from './voters.ts';
+
+/** `n1a`: node n1 in zone a. */
+const membersOf = (text: string): MapMember[] =>
+  text.split(' ').map((name) => ({
+    id: nodeId(name.slice(0, 2)),
+    zone: name.slice(2),
+    host: '127.0.0.1',
+    clientPort: 1,
+    peerPort: 2,
+    httpPort: 3,
+    weight: 1,
+  }));
+const storeOf = (node: string): number => Number(node.slice(1));
+const decider = (node: string, store = storeOf(node)): Decider => ({ node: nodeId(node), store });
+
+test.each([
+  ['n1a', 'n1'],
+  ['n1a n2b', 'n1'],
+  ['n1a n2b n3c n4d', 'n1 n2 n3'],
+  ['n1a n2a n3a n4b n5c', 'n1 n2 n3 n4 n5'],
+  ['n1a n2a n3b n4c', 'n1 n3 n4'],
+  ['n1a n2a n3a n4b', 'n1 n2 n4'],
+])('of %s the deciders are %s', (members, deciders) => {
+  const chosen = chooseDeciders({ members: membersOf(members), before: [], storeOf, lost: [] });
+  expect(chosen.map(({ node }) => node).join(' ')).toBe(deciders);
+});
+
+test('where few stores are known, the deciders are still an odd number', () => {
+  const known = (node: string): number | undefined => (node > 'n3' ? storeOf(node) : undefined);
+  const members = membersOf('n1a n2b n3c n4d n5e');
+  const chosen = chooseDeciders({ members, before: [], storeOf: known, lost: [] });
+  expect(chosen).toEqual([decider('n4')]);
+});
+
+test('deciders stay, unless their store is lost or was replaced by one that nobody knows yet', () => {
+  const members = membersOf('n1a n2b n3c n4d');
+  const before = [decider('n2'), decider('n3'), decider('n4')];
+  const chosen = (changes: Partial<Parameters<typeof chooseDeciders>[0]>): readonly Decider[] =>
+    chooseDeciders({ members, before, storeOf, lost: [], ...changes });
+  expect(chosen({})).toEqual(before);
+  expect(chosen({ storeOf: () => undefined })).toEqual(before);
+  expect(chosen({ lost: [3] })).toEqual([decider('n1'), decider('n2'), decider('n4')]);
+  const replaced = chosen({ storeOf: (node) => (node === 'n3' ? 33 : storeOf(node)) });
+  expect(replaced).toEqual([decider('n1'), decider('n2'), decider('n4')]);
+});
+
+test('all members vote on map 2, whatever their store, and later the stores that the map names', () => {
+  const present = { members: membersOf('n1a n2b n3c'), buckets: [] };
+  const first = electorateOf({ present, change: undefined, deciders: [] });
+  expect(first.needed).toBe(3);
+  expect(mayVote(first, nodeId('n1'), 77)).toBe(true);
+  expect(mayVote(first, nodeId('n4'), 4)).toBe(false);
+  const later = electorateOf({
+    present,
+    change: undefined,
+    deciders: [decider('n1'), decider('n2'), decider('n3')],
+  });
+  expect(later.needed).toBe(2);
+  expect([1, 77].map((store) => mayVote(later, nodeId('n1'), store))).toEqual([true, false]);
+  const alone = { present: { ...present, members: membersOf('n1a') }, change: undefined };
+  expect(mayVote(electorateOf({ ...alone, deciders: [decider('n1')] }), nodeId('n1'), 77)).toBe(true);
+});
+
+test('no two stores use the same ballot, and each later one is greater', () => {
+  const members = membersOf('n1a n2b n3c');
+  const ballots = new Set<number>();
+  let greatest = 0;
+  for (let round = 0; round < 3; round++) {
+    const before = greatest;
+    for (const { id } of members) {
+      for (const store of [storeOf(id), 100 + storeOf(id)]) {
+        const ballot = ballotAbove(before, { node: id, store }, members);
+        expect(ballot).toBeGreaterThan(before);
+        ballots.add(ballot);
+        greatest = Math.max(greatest, ballot);
+      }
+    }
+  }
+  expect(ballots.size).toBe(18);
+});

@@ -1,0 +1,46 @@
+/**
+ * Detects when a cluster needs `kindred cluster recover`. Votes belong to data stores, and a copied directory is a new store,
+ * because the copy may be out of date. If a majority gets new stores at once, only an operator can accept the data that they hold.
+ */
+
+import { electorateOf } from './paxos/voters.ts';
+import { quorumOf } from '../coordinator/consistency-level.ts';
+import type { NodeId } from '../identity.ts';
+import type { ClusterMap } from './cluster-map.ts';
+
+/** Returns the replica id of a member's current store, or `undefined` if the member is down. */
+type StoreOf = (node: NodeId) => number | undefined;
+
+/** Returns the advice if too few voters have kept their stores to decide another cluster map. */
+export function clusterRecoveryAdvice(map: ClusterMap, storeOf: StoreOf): string | undefined {
+  const { voters, needed } = electorateOf(map);
+  const replaced = voters.filter(
+    ({ node, store }) => store !== undefined && (storeOf(node) ?? store) !== store,
+  );
+  if (voters.length - replaced.length >= needed) return undefined;
+  return adviceFor(map, replaced, 'the cluster cannot change its members or buckets');
+}
+
+/** Returns the advice if most replicas of a linearizable key have new stores, and no operator has accepted that yet. */
+export function keyRecoveryAdvice(
+  map: ClusterMap,
+  replicas: readonly NodeId[],
+  storeOf: StoreOf,
+): string | undefined {
+  const replaced = (map.voters ?? []).filter(
+    ({ node, store, isGivenUp }) =>
+      replicas.includes(node) && isGivenUp !== true && (storeOf(node) ?? store) !== store,
+  );
+  // A key with a single replica gets its vote back with the next map, if the cluster can decide one.
+  if (replaced.length < Math.max(2, quorumOf(replicas.length)))
+    return replaced.length > 0 ? clusterRecoveryAdvice(map, storeOf) : undefined;
+  return adviceFor(map, replaced, 'this linearizable key is unavailable');
+}
+
+function adviceFor(map: ClusterMap, replaced: readonly { readonly node: NodeId }[], effect: string): string {
+  const nodes = replaced.map(({ node }) => node).join(', ');
+  return (
+    `The data directory of ${nodes} is new or was copied, so ${effect}. To continue with the data that the nodes have now, ` +
+    `run: kindred cluster recover --confirm ${map.clusterId}`
+  );
+}

@@ -1,0 +1,120 @@
+import { expect, test } from 'vitest';
+import { type AgreedRecord, absentSince } from './linearizable-record.ts';
+import type { Asking } from './asking.ts';
+import { writeRecord } from './key-agreement.ts';
+import { collectDeletion, isCollectable, repairRecord, rewriteRecord } from './key-maintenance.ts';
+import { Leadership } from './leadership.ts';
+import { stampOf } from './stamp.ts';
+
+const deletion: AgreedRecord = { ...absentSince(0), stamp: stampOf(1, 5), revision: stampOf(1, 4) };
+const shownBy = (owner: number, record: AgreedRecord | undefined) => ({
+  ...{ owner, record, stamp: record?.stamp ?? 0, floor: 0 },
+});
+const majority = [shownBy(1, deletion), shownBy(2, deletion)];
+
+function begin(work: (lead: Leadership) => Asking<boolean>): Asking<boolean> {
+  const steps = work(new Leadership(2, [[1, 2, 3]]));
+  expect(steps.next().value).toEqual({ kind: 'read' });
+  return steps;
+}
+
+test('a deletion is collected when every owner has shown it', () => {
+  const steps = begin((lead) =>
+    collectDeletion(
+      lead,
+      lead.use('k', () => deletion),
+      () => true,
+    ),
+  );
+  expect(steps.next(majority).value).toEqual({ kind: 'compare' });
+  expect(steps.next([...majority, shownBy(3, deletion)]).value).toEqual({ kind: 'remove', record: deletion });
+  expect(steps.next([])).toEqual({ done: true, value: true });
+});
+
+test('a deletion stays if the owners have begun to change while they were compared', () => {
+  let isChanging = false;
+  const steps = begin((lead) =>
+    collectDeletion(
+      lead,
+      lead.use('k', () => deletion),
+      () => !isChanging,
+    ),
+  );
+  expect(steps.next(majority).value).toEqual({ kind: 'compare' });
+  isChanging = true;
+  expect(steps.next([...majority, shownBy(3, deletion)])).toEqual({ done: true, value: false });
+});
+
+test('a deletion that one owner lacks is written again, for a later round', () => {
+  const steps = begin((lead) =>
+    collectDeletion(
+      lead,
+      lead.use('k', () => deletion),
+      () => true,
+    ),
+  );
+  steps.next(majority);
+  const again = { ...deletion, stamp: stampOf(2, 1) };
+  expect(steps.next([...majority, shownBy(3, undefined)]).value).toMatchObject({
+    kind: 'write',
+    record: again,
+  });
+  expect(steps.next([])).toEqual({ done: true, value: false });
+  expect(isCollectable(again, new Leadership(2, [[1, 2, 3]]))).toBe(false);
+  expect(isCollectable(again, new Leadership(3, [[1, 2, 3]]))).toBe(true);
+  expect(isCollectable(absentSince(9), new Leadership(3, [[1, 2, 3]]))).toBe(false);
+});
+
+test('a damaged record is mended with what was known after its damage was told', () => {
+  const damage = { owner: 3, damage: 12 };
+  const steps = begin((lead) =>
+    rewriteRecord(
+      lead,
+      lead.use('k', () => undefined),
+      damage,
+    ),
+  );
+  const record = { ...deletion, stamp: stampOf(2, 1) };
+  expect(steps.next(majority).value).toEqual({ kind: 'write', record, mends: damage });
+});
+
+test('a leader forgets a key of which nobody knew whether it was stored, once all owners have shown it', () => {
+  const lead = new Leadership(2, [[1, 2, 3]]);
+  const key = lead.use('k', () => undefined);
+  const written = { ...deletion, stamp: lead.nextStamp() };
+  const write = writeRecord(key, written);
+  write.next();
+  write.next(undefined);
+  lead.release('k');
+  expect(lead.unsettled()).toEqual(['k']);
+  const steps = repairRecord(
+    lead,
+    lead.use('k', () => written),
+  );
+  expect(steps.next().value).toEqual({ kind: 'compare' });
+  expect(steps.next([1, 2, 3].map((owner) => shownBy(owner, written))).done).toBe(true);
+  lead.release('k');
+  expect(lead.keyCount).toBe(0);
+});
+
+test('a key is written again only if an owner lacks its newest record, or holds one that the others have forgotten', () => {
+  const repair = (): Asking<boolean> =>
+    begin((lead) =>
+      repairRecord(
+        lead,
+        lead.use('k', () => undefined),
+      ),
+    );
+  const equal = repair();
+  equal.next(majority);
+  expect(equal.next([...majority, shownBy(3, deletion)])).toEqual({ done: true, value: true });
+  const behind = repair();
+  behind.next(majority);
+  // One of them did not answer, so nobody knows what it holds.
+  expect(behind.next(undefined).value).toMatchObject({ kind: 'write', record: { stamp: stampOf(2, 1) } });
+  const forgotten = repair();
+  forgotten.next([shownBy(1, undefined), shownBy(2, undefined)]);
+  const shown = [shownBy(1, undefined), shownBy(2, undefined), shownBy(3, deletion)];
+  expect(forgotten.next(shown).value).toMatchObject({ kind: 'write', record: { value: undefined } });
+  expect(forgotten.next([])).toEqual({ done: true, value: true });
+});

@@ -1,0 +1,46 @@
+import { crc32 } from 'node:zlib';
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { type NodeId, nodeId, type PartitionId, partitionId } from '../identity.ts';
+import { chooseHomes, planOf, planSum } from './followed-replicas.ts';
+
+const nodes = ['a', 'b', 'c', 'd', 'e', 'f'].map(nodeId);
+const self = nodeId('c');
+const homes = fc.array(fc.shuffledSubarray(nodes, { minLength: 3, maxLength: 3 }), {
+  minLength: 1,
+  maxLength: 30,
+});
+
+test('every partition is followed at a home that is up, and at this node where it is one', () => {
+  fc.assert(
+    fc.property(homes, fc.subarray(nodes), (table, down) => {
+      const partitions = table.map((_, at) => partitionId(at));
+      const homesOf = (partition: PartitionId): readonly NodeId[] => table[partition] as readonly NodeId[];
+      const isUp = (node: NodeId): boolean => !down.includes(node);
+      const list = chooseHomes(partitions, homesOf, self, isUp);
+      if (list === undefined) {
+        expect(table.some((each) => !each.some(isUp))).toBe(true);
+        return;
+      }
+      const plan = planOf(list, partitions, homesOf) as Uint16Array;
+      for (const partition of partitions) {
+        const followed = list[plan[partition] as number] as NodeId;
+        expect(homesOf(partition)).toContain(followed);
+        expect(isUp(followed)).toBe(true);
+        if (isUp(self) && homesOf(partition).includes(self)) expect(followed).toBe(self);
+      }
+      expect(new Set(list).size).toBe(list.length);
+    }),
+  );
+});
+
+test('another owner of one partition is another plan', () => {
+  const partitions = [partitionId(0), partitionId(1)];
+  const [a, b, c] = nodes as [NodeId, NodeId, NodeId];
+  const plans = [[a], [b]].map((second) =>
+    planOf([a, b], partitions, (partition) => (partition === 0 ? [a] : second)),
+  );
+  const [sum, otherSum] = plans.map((plan) => planSum(plan as Uint16Array, crc32));
+  expect(sum).not.toBe(otherSum);
+  expect(planOf([a, b], partitions, () => [c])).toBeUndefined();
+});

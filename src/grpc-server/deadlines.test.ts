@@ -1,0 +1,145 @@
+/** Deadlines, as clients give them. */
+
+import { gzipSync } from 'node:zlib';
+import { Metadata } from 'nice-grpc';
+import { afterEach, expect, test } from 'vitest';
+import {
+  type ClientPort,
+  type ClientPortOptions,
+  type Clients,
+  clientsOf,
+  failureOf,
+  startClientPort,
+} from '../../test/support/grpc/client-port.ts';
+import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
+import { grpcMessage } from '../../test/support/grpc/raw-http2.ts';
+import { OperationError } from '../core/coordinator/failure.ts';
+import { systemEnv } from '../env/system-env.ts';
+import { BatchGetRequest } from '../gen/kindred/v1/kv.ts';
+
+let port: ClientPort;
+let clients: Clients;
+
+async function start(options: ClientPortOptions = {}): Promise<void> {
+  port = await startClientPort(options);
+  clients = clientsOf(port.address);
+}
+
+afterEach(async () => {
+  clients.channel.close();
+  await port.stop();
+});
+
+const key = { key: Buffer.from('k') };
+const value = { data: Buffer.from('x') };
+
+async function stillWorks(): Promise<void> {
+  await clients.keyValue.put({ key, value });
+  expect((await clients.keyValue.get({ key })).state).toBe(1);
+}
+
+/** Makes reads wait until their deadline and then fail, as the coordinator does. */
+function answerAtTheDeadline(): number[] {
+  const waits: number[] = [];
+  const { timers, clock } = systemEnv();
+  port.coordination.before = (operation) =>
+    new Promise<void>((_, reject) => {
+      const waitMs = operation.deadlineMs - clock.monotonicMs();
+      waits.push(waitMs);
+      const failure = {
+        kind: 'quorum-timeout',
+        outcome: 'unknown',
+        required: 2,
+        alive: 3,
+        answered: 1,
+        failures: [],
+      } as const;
+      timers.after(waitMs, () => reject(new OperationError(failure)));
+    });
+  return waits;
+}
+
+test('the server gives up before the client does, so that the detail arrives', async () => {
+  await start();
+  answerAtTheDeadline();
+  const failure = await failureOf((options) =>
+    clients.keyValue.put({ key, value }, { ...options, metadata: Metadata({ 'grpc-timeout': '300m' }) }),
+  );
+  expect(failure).toMatchObject({
+    code: 4,
+    detail: { reason: 2, writeOutcome: 2, required: 2, answered: 1 },
+  });
+});
+
+test('calls without a deadline get one, and long ones are cut', async () => {
+  await start({ requestMs: 300, requestMsMax: 600 });
+  const waits = answerAtTheDeadline();
+  const failure = await failureOf((options) => clients.keyValue.get({ key }, options));
+  expect(failure).toMatchObject({ code: 4, detail: { reason: 2 } });
+  const long = await rawCall(port.address, { 'grpc-timeout': '100S' }, grpcMessage(getRequest));
+  expect(long.grpcStatus).toBe('4');
+  expect(waits[0]).toBeGreaterThan(200);
+  expect(waits[0]).toBeLessThanOrEqual(285);
+  expect(waits[1]).toBeGreaterThan(500);
+  expect(waits[1]).toBeLessThanOrEqual(570);
+});
+
+test.each(['', 'abc', '-1S', '99999999999S', '1', '1 S', '2147484S', '9999999M', '99999999H', '0n', '1.5S'])(
+  'a strange grpc-timeout (%s) has a defined answer',
+  async (timeout) => {
+    await start();
+    const answer = await rawCall(port.address, { 'grpc-timeout': timeout }, grpcMessage(getRequest));
+    expect(['0', '4', '13']).toContain(answer.grpcStatus);
+    await stillWorks();
+  },
+);
+
+test('a stream of answers that meets its deadline ends with a status, and not in silence', async () => {
+  await start();
+  const keys = Array.from({ length: 50 }, (_, i) => ({ key: Buffer.from(`k${i}`) }));
+  const message = BatchGetRequest.encode(BatchGetRequest.fromPartial({ keys })).finish();
+  const headers = { ':path': '/kindred.v1.KeyValueService/BatchGet' };
+  for (const timeout of ['1n', '1m', '3m', '5m', '8m', '12m', '20m']) {
+    for (let round = 0; round < 5; round++) {
+      const answer = await rawCall(
+        port.address,
+        { ...headers, 'grpc-timeout': timeout },
+        grpcMessage(message),
+      );
+      expect(['0', '4'], timeout).toContain(answer.grpcStatus);
+    }
+  }
+});
+
+test('a stream whose next message is malformed ends with a status, and not in silence', async () => {
+  await start();
+  const ask = grpcMessage(Buffer.from([58, 0]));
+  for (let round = 0; round < 20; round++) {
+    const requests = Array.from({ length: round }, () => ask);
+    const answer = await rawCall(
+      port.address,
+      { ':path': '/grpc.reflection.v1.ServerReflection/ServerReflectionInfo' },
+      Buffer.concat([...requests, grpcMessage(Buffer.alloc(0), 0, 0xffffffff)]),
+    );
+    expect(answer.grpcStatus).toBe('8');
+  }
+});
+
+test.each(['own', 'node'] as const)('HTTP/2 by %s: a deadline may be a month away', async (http2) => {
+  await start({ http2 });
+  const month = { 'grpc-timeout': '720H' };
+  // A compressed call is served by grpc-js, as a stream is.
+  const compressed = grpcMessage(gzipSync(getRequest), 1);
+  const headers = { ...month, 'grpc-encoding': 'gzip' };
+  expect((await rawCall(port.address, headers, compressed)).grpcStatus).toBe('0');
+  const seen: unknown[] = [];
+  const watching = (async () => {
+    for await (const view of clients.topology.watchTopology({}, { metadata: Metadata(month) })) {
+      if (seen.push(view) === 2) return;
+    }
+  })();
+  await expect.poll(() => seen.length).toBe(1);
+  await stillWorks();
+  port.see(['n2']);
+  await watching;
+});

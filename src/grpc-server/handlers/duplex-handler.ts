@@ -1,0 +1,156 @@
+/** Handles calls with streams in both directions, one object for each: a pipeline, or reflection. */
+
+import type { ServerDuplexStream, StatusObject } from '@grpc/grpc-js';
+import type { CallerRights } from '../../core/access/caller-rights.ts';
+import type { Caller } from '../../core/tls/caller.ts';
+import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
+import { callerAt } from '../../tls/connection-caller.ts';
+import type { QueuedCall } from '../call-queue.ts';
+import type { LongStream } from '../call-rules.ts';
+import { addressAt, rightsOf } from '../caller-access.ts';
+import { GrpcJsCall, requestReceived, streamOf } from '../transports/grpc-js-call.ts';
+import type { HandlerParts } from './handler-parts.ts';
+import type { ShownHeaders } from '../incoming-call.ts';
+import { answerSender, type MessageSender } from './message-sender.ts';
+import { decodeRequest, encodeAnswer, isFailure, type Method } from '../method.ts';
+import type { DuplexCall, DuplexListener } from '../service.ts';
+import { grpcStatusOf } from '../status.ts';
+
+// biome-ignore lint/suspicious/noExplicitAny: the message types are those of the handler, checked by `service`
+export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCall {
+  readonly method: string;
+  readonly arrivedMs: number;
+  readonly requestBytes = 0;
+  deadlineMs = 0;
+  isRetry = false;
+  readonly #parts: HandlerParts;
+  readonly #method: Method;
+  readonly #handle: (call: never) => void;
+  readonly #call: ServerDuplexStream<Buffer, Buffer>;
+  readonly #incoming: GrpcJsCall;
+  readonly #sender: MessageSender;
+  #listener: DuplexListener<unknown> | undefined;
+  /** A message has come. */
+  #delivered = false;
+  #ended = false;
+
+  constructor(
+    parts: HandlerParts,
+    method: Method,
+    handle: (call: never) => void,
+    call: ServerDuplexStream<Buffer, Buffer>,
+  ) {
+    this.#parts = parts;
+    this.#method = method;
+    this.#handle = handle;
+    this.#call = call;
+    this.#incoming = new GrpcJsCall(call);
+    this.#sender = answerSender(parts, call, () => this.#listener?.drained());
+    this.method = method.name;
+    this.arrivedMs = parts.clock.monotonicMs();
+  }
+
+  get cancelled(): boolean {
+    return this.#call.cancelled;
+  }
+
+  get connection(): object {
+    return this.#incoming.connection;
+  }
+
+  get caller(): Caller | undefined {
+    return callerAt(this.#incoming.connection);
+  }
+
+  get shown(): ShownHeaders {
+    return this.#incoming.shown;
+  }
+
+  get address(): string | undefined {
+    return addressAt(this.#incoming.connection);
+  }
+
+  get rights(): CallerRights | undefined {
+    return rightsOf(this.#parts.access, this.#incoming);
+  }
+
+  begin(): void {
+    const call = this.#call;
+    if (call.cancelled) return;
+    const { rules, failures } = this.#parts;
+    const refusal = rules.refusal(this.#method, this.#incoming, this.rights);
+    if (refusal !== undefined) {
+      call.emit('error', failures.refuse(this.#method, refusal, this.#incoming));
+      return;
+    }
+    this.deadlineMs = rules.giveUpMs(this.#incoming, this.arrivedMs, true);
+    this.isRetry = this.#incoming.isRetry();
+    rules.openDuplex(this);
+    call.on('cancelled', () => {
+      rules.closeDuplex(this);
+      this.#ended = true;
+      this.#sender.close();
+      this.#listener?.cancelled();
+    });
+    this.#handle(this as never);
+  }
+
+  listen(listener: DuplexListener<unknown>): void {
+    const call = this.#call;
+    const { failures } = this.#parts;
+    this.#listener = listener;
+    call.on('end', () => {
+      if (!this.#ended) listener.halfClosed();
+    });
+    const stream = streamOf(call);
+    // Attached last, because messages begin to arrive with it.
+    call.on('data', (bytes: Buffer) => {
+      // grpc-js may have refused the next message already, and told the client that nothing was applied.
+      if (this.#ended || stream.writableEnded) return;
+      const request = decodeRequest(this.#method, bytes);
+      if (isFailure(request)) {
+        // Operations of earlier messages may go on, and their results are lost.
+        this.#finish(failures.refuse(this.#method, request, this.#incoming, undefined, this.#delivered));
+        return;
+      }
+      if (!this.#delivered) {
+        this.#delivered = true;
+        requestReceived(call);
+      }
+      listener.message(request, bytes.length);
+    });
+  }
+
+  pause(): void {
+    this.#call.pause();
+  }
+
+  resume(): void {
+    this.#call.resume();
+  }
+
+  send(answer: unknown): boolean {
+    return this.#ended || this.#sender.send(encodeAnswer(this.#method, answer));
+  }
+
+  end(): void {
+    this.#finish(undefined);
+  }
+
+  fail(item: ItemStatus): void {
+    this.#finish(grpcStatusOf(item));
+  }
+
+  shutdown(): void {
+    this.#listener?.shutdown();
+  }
+
+  #finish(status: StatusObject | undefined): void {
+    if (this.#ended) return;
+    this.#ended = true;
+    this.#parts.rules.closeDuplex(this);
+    this.#sender.end(status);
+    // Reads and drops what the client still sends, so that its side of the stream can close.
+    this.#call.resume();
+  }
+}

@@ -1,0 +1,43 @@
+/** What the handlers of all methods share. */
+
+import type { Clock, Env } from '../../env/env.ts';
+import type { Admission } from '../admission.ts';
+import { CallFailures, type CallFailuresDependencies } from '../call-failures.ts';
+import { CallQueue, type CallQueueOptions } from '../call-queue.ts';
+import { CallRules, type CallRulesOptions } from '../call-rules.ts';
+import type { CallerAccess } from '../caller-access.ts';
+import { UntakenAnswers } from './unread-responses.ts';
+
+export interface HandlerParts {
+  readonly clock: Clock;
+  readonly queue: CallQueue;
+  readonly rules: CallRules;
+  readonly admission: Admission;
+  readonly failures: CallFailures;
+  readonly untaken: UntakenAnswers;
+  readonly access: CallerAccess | undefined;
+}
+
+export interface HandlerDependencies extends CallFailuresDependencies {
+  readonly env: Env;
+  /** Shared with the pipelines, which count their operations themselves. */
+  readonly admission: Admission;
+  /** Finds out what callers may do. Without it, they may do everything. */
+  readonly access?: CallerAccess | undefined;
+}
+
+export function handlerParts(
+  dependencies: HandlerDependencies,
+  options: CallQueueOptions & CallRulesOptions,
+): HandlerParts {
+  const { env, admission, access } = dependencies;
+  return {
+    clock: env.clock,
+    queue: new CallQueue(dependencies, options),
+    rules: new CallRules(env, options),
+    admission,
+    failures: new CallFailures(dependencies, options),
+    untaken: new UntakenAnswers(dependencies, options),
+    access,
+  };
+}

@@ -1,0 +1,191 @@
+/** Handles calls with a stream of answers, one object for each: a batch, or a watch. */
+
+import type { ServerWritableStream } from '@grpc/grpc-js';
+import type { CallerRights } from '../../core/access/caller-rights.ts';
+import type { Failure } from '../../core/coordinator/failure.ts';
+import type { Caller } from '../../core/tls/caller.ts';
+import { callerAt } from '../../tls/connection-caller.ts';
+import type { QueuedCall } from '../call-queue.ts';
+import type { LongStream } from '../call-rules.ts';
+import { addressAt, refusalOf, rightsOf } from '../caller-access.ts';
+import { GrpcJsCall, requestReceived } from '../transports/grpc-js-call.ts';
+import type { HandlerParts } from './handler-parts.ts';
+import type { ShownHeaders } from '../incoming-call.ts';
+import { answerSender, type MessageSender } from './message-sender.ts';
+import { decodeRequest, encodeAnswer, isFailure, type Method } from '../method.ts';
+import type { StreamingCall } from '../service.ts';
+
+/** Bytes of the answers of one batch that are held or being made. */
+const streamBytesMax = 4 * 1024 * 1024;
+
+export class AnswerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, QueuedCall {
+  readonly method: string;
+  readonly arrivedMs: number;
+  readonly requestBytes: number;
+  deadlineMs = 0;
+  isRetry = false;
+  readonly #parts: HandlerParts;
+  readonly #method: Method;
+  readonly #handle: (request: Q, call: StreamingCall<A>) => Promise<void>;
+  readonly #call: ServerWritableStream<Buffer, Buffer>;
+  readonly #incoming: GrpcJsCall;
+  readonly #sender: MessageSender;
+  /** Resolves when there is room to send. All senders of the call wait for the same promise. */
+  #room: Promise<void> | undefined;
+  #resume: () => void = () => {};
+  /** The node has ended this watch, and told the client why. */
+  #stopped = false;
+  readonly #onCancel: (() => void)[] = [];
+  /** Of a watch, which may outlive the permission for it: why nothing more may be sent. */
+  #permitted: (() => Failure | undefined) | undefined;
+
+  constructor(
+    parts: HandlerParts,
+    method: Method,
+    handle: (request: Q, call: StreamingCall<A>) => Promise<void>,
+    call: ServerWritableStream<Buffer, Buffer>,
+  ) {
+    this.#parts = parts;
+    this.#method = method;
+    this.#handle = handle;
+    this.#call = call;
+    this.#incoming = new GrpcJsCall(call);
+    this.#sender = answerSender(parts, call, () => this.#makeRoom());
+    this.method = method.name;
+    this.arrivedMs = parts.clock.monotonicMs();
+    this.requestBytes = call.request.length;
+    requestReceived(call);
+    call.once('cancelled', () => {
+      this.#sender.close();
+      this.#over();
+    });
+  }
+
+  get cancelled(): boolean {
+    return this.#call.cancelled || this.#stopped;
+  }
+
+  /** Ends a watch. The client can go on watching through another connection or node. */
+  shutdown(): void {
+    this.#stop({ kind: 'draining' });
+  }
+
+  #stop(failure: Failure): void {
+    this.#stopped = true;
+    this.#sender.end(this.#parts.failures.refuse(this.#method, failure, this.#incoming, this.#call.request));
+    this.#over();
+  }
+
+  #over(): void {
+    this.#makeRoom();
+    for (const cancelled of this.#onCancel.splice(0)) cancelled();
+  }
+
+  #makeRoom(): void {
+    this.#room = undefined;
+    this.#resume();
+  }
+
+  send(answer: A): Promise<void> | undefined {
+    if (this.#stopped) return undefined;
+    const refusal = this.#permitted?.();
+    if (refusal !== undefined) {
+      this.#stop(refusal);
+      return undefined;
+    }
+    const encoded = encodeAnswer(this.#method, answer);
+    const { writes, watches, alwaysOn } = this.#method;
+    if (!writes && !watches && !alwaysOn) this.#parts.admission.answered(encoded.length);
+    if (this.#sender.send(encoded)) return undefined;
+    this.#room ??= new Promise((resolve) => {
+      this.#resume = resolve;
+    });
+    return this.#room;
+  }
+
+  hasRoomFor(pending: number): boolean {
+    const { admission } = this.#parts;
+    const bytes = (pending + 1) * admission.expectedAnswerBytes;
+    return this.#sender.heldBytes + bytes <= streamBytesMax && admission.hasRoomFor(bytes);
+  }
+
+  onCancel(cancelled: () => void): void {
+    this.#onCancel.push(cancelled);
+  }
+
+  get connection(): object {
+    return this.#incoming.connection;
+  }
+
+  get caller(): Caller | undefined {
+    return callerAt(this.#incoming.connection);
+  }
+
+  get shown(): ShownHeaders {
+    return this.#incoming.shown;
+  }
+
+  get address(): string | undefined {
+    return addressAt(this.#incoming.connection);
+  }
+
+  get rights(): CallerRights | undefined {
+    return rightsOf(this.#parts.access, this.#incoming);
+  }
+
+  refuseLate(): void {
+    const call = this.#call;
+    if (call.cancelled) return;
+    call.emit('error', this.#parts.failures.refuseLate(this.#method, this.#incoming, call.request));
+  }
+
+  begin(): void {
+    const call = this.#call;
+    if (call.cancelled) return;
+    const { admission, rules, failures } = this.#parts;
+    const method = this.#method;
+    const { rights } = this;
+    const refusal = rules.refusal(method, this.#incoming, rights);
+    if (refusal !== undefined) {
+      call.emit('error', failures.refuse(method, refusal, this.#incoming, call.request));
+      return;
+    }
+    const bytes = this.requestBytes;
+    const isCounted = !method.alwaysOn && !method.watches;
+    if (isCounted && !admission.enter(bytes)) {
+      call.emit('error', failures.refuse(method, failures.full(), this.#incoming, call.request));
+      return;
+    }
+    const tooMany = method.watches ? rules.openWatch(this) : undefined;
+    if (tooMany !== undefined) {
+      call.emit('error', failures.refuse(method, failures.overloaded(tooMany), this.#incoming, call.request));
+      return;
+    }
+    const leave = (): void => {
+      if (isCounted) admission.leave(bytes);
+      else rules.closeWatch(this);
+    };
+    this.deadlineMs = rules.giveUpMs(this.#incoming, this.arrivedMs, !isCounted);
+    this.isRetry = this.#incoming.isRetry();
+    const request = decodeRequest<Q>(method, call.request);
+    const reported = method.watches ? new Set<string>() : undefined;
+    const permitted = (): Failure | undefined => refusalOf(method.permission, request, rights, reported);
+    const problem = isFailure(request) ? request : permitted();
+    if (problem !== undefined) {
+      leave();
+      call.emit('error', failures.refuse(method, problem, this.#incoming, call.request));
+      return;
+    }
+    if (method.watches) this.#permitted = permitted;
+    this.#handle(request as Q, this).then(
+      () => {
+        leave();
+        this.#sender.end(undefined);
+      },
+      (error: unknown) => {
+        leave();
+        this.#sender.end(failures.failed(method, error, this.#incoming, call.request));
+      },
+    );
+  }
+}

@@ -1,0 +1,167 @@
+/**
+ * Handles the calls of one unary method. Each call waits for its turn, is admitted or refused, decoded, passed to the service,
+ * and answered.
+ */
+
+import type { CallerRights } from '../../core/access/caller-rights.ts';
+import type { Caller } from '../../core/tls/caller.ts';
+import { callerAt } from '../../tls/connection-caller.ts';
+import type { QueuedCall } from '../call-queue.ts';
+import { addressAt, refusalOf, rightsOf, whenVerified } from '../caller-access.ts';
+import type { HandlerParts } from './handler-parts.ts';
+import type { CallStream, IncomingUnaryCall, TakeUnaryCall } from '../incoming-call.ts';
+import { decodeRequest, encodeAnswer, isFailure, type Method } from '../method.ts';
+import type { Call } from '../service.ts';
+import type { UntakenAnswer } from './unread-responses.ts';
+
+/** The part of the service that handles this method. */
+export type HandleUnary<Q, A> = (request: Q, call: Call) => Promise<A>;
+
+/** The memory that an answer takes besides its bytes. */
+const answerBytes = 512;
+
+/** Takes the calls of this method, whatever carries them. */
+export function unaryHandler<Q, A>(
+  parts: HandlerParts,
+  method: Method,
+  handle: HandleUnary<Q, A>,
+): TakeUnaryCall {
+  const { access, queue } = parts;
+  return (incoming) =>
+    whenVerified(access, incoming, () =>
+      queue.add(new UnaryHandler(parts, method, handle, incoming), method.alwaysOn),
+    );
+}
+
+/** One call. */
+class UnaryHandler<Q, A> implements Call, QueuedCall, UntakenAnswer {
+  readonly method: string;
+  readonly arrivedMs: number;
+  readonly requestBytes: number;
+  deadlineMs = 0;
+  isRetry = false;
+  sinceMs = 0;
+  readonly #parts: HandlerParts;
+  readonly #method: Method;
+  readonly #handle: HandleUnary<Q, A>;
+  readonly #incoming: IncomingUnaryCall;
+
+  constructor(parts: HandlerParts, method: Method, handle: HandleUnary<Q, A>, incoming: IncomingUnaryCall) {
+    this.#parts = parts;
+    this.#method = method;
+    this.#handle = handle;
+    this.#incoming = incoming;
+    this.method = method.name;
+    this.arrivedMs = parts.clock.monotonicMs();
+    this.requestBytes = incoming.request.length;
+  }
+
+  get cancelled(): boolean {
+    return this.#incoming.cancelled;
+  }
+
+  get stream(): CallStream {
+    return this.#incoming.stream;
+  }
+
+  get connection(): object {
+    return this.#incoming.connection;
+  }
+
+  get caller(): Caller | undefined {
+    return callerAt(this.#incoming.connection);
+  }
+
+  get address(): string | undefined {
+    return addressAt(this.#incoming.connection);
+  }
+
+  get rights(): CallerRights | undefined {
+    return rightsOf(this.#parts.access, this.#incoming);
+  }
+
+  refuseLate(): void {
+    const incoming = this.#incoming;
+    if (incoming.cancelled) return;
+    incoming.fail(this.#parts.failures.refuseLate(this.#method, incoming, incoming.request));
+  }
+
+  begin(): void {
+    const incoming = this.#incoming;
+    if (incoming.cancelled) return;
+    const { admission, rules, failures, clock } = this.#parts;
+    const method = this.#method;
+    const { rights } = this;
+    const refusal = rules.refusal(method, incoming, rights);
+    if (refusal !== undefined) {
+      incoming.fail(failures.refuse(method, refusal, incoming, incoming.request));
+      return;
+    }
+    const isCounted = !method.alwaysOn;
+    const reserved = this.requestBytes + (method.writes ? 0 : admission.expectedAnswerBytes);
+    if (isCounted && !admission.enter(reserved)) {
+      incoming.fail(failures.refuse(method, failures.full(), incoming, incoming.request));
+      return;
+    }
+    this.deadlineMs = rules.giveUpMs(incoming, this.arrivedMs, false);
+    this.isRetry = incoming.isRetry();
+    // Nobody waits for the answer any more, so the request is not even decoded.
+    const request =
+      isCounted && this.deadlineMs <= clock.monotonicMs()
+        ? ({ kind: 'expired', outcome: method.writes ? 'not-applied' : 'not-a-write' } as const)
+        : decodeRequest<Q>(method, incoming.request);
+    const problem = isFailure(request) ? request : refusalOf(method.permission, request, rights);
+    if (problem !== undefined) {
+      if (isCounted) admission.leave(reserved);
+      incoming.fail(failures.refuse(method, problem, incoming, incoming.request));
+      return;
+    }
+    this.#handle(request as Q, this).then(
+      (answer) => {
+        if (isCounted) admission.leave(reserved);
+        this.#answer(answer);
+      },
+      (error: unknown) => {
+        if (isCounted) admission.leave(reserved);
+        incoming.fail(failures.failed(method, error, incoming, incoming.request));
+      },
+    );
+  }
+
+  #answer(answer: A): void {
+    const incoming = this.#incoming;
+    if (incoming.cancelled) return;
+    const { admission, failures, untaken, clock } = this.#parts;
+    const method = this.#method;
+    const mayRefuse = !method.writes && !method.alwaysOn;
+    // A full node does not encode an answer that it would refuse to send.
+    if (mayRefuse && !admission.hasRoomFor(admission.expectedAnswerBytes)) {
+      incoming.fail(failures.refuse(method, failures.full(), incoming, incoming.request));
+      return;
+    }
+    let encoded: Buffer;
+    try {
+      encoded = encodeAnswer(method, answer);
+    } catch (error) {
+      incoming.fail(failures.failed(method, error, incoming, incoming.request));
+      return;
+    }
+    const held = encoded.length + this.requestBytes + answerBytes;
+    if (mayRefuse) {
+      admission.answered(encoded.length);
+      // The outcome of a write is always sent. A read can be repeated.
+      if (!admission.hasRoomFor(held)) {
+        incoming.fail(failures.refuse(method, failures.full(), incoming, incoming.request));
+        return;
+      }
+    }
+    admission.hold(held);
+    this.sinceMs = clock.monotonicMs();
+    untaken.add(this);
+    incoming.onceOver(() => {
+      untaken.delete(this);
+      admission.release(held);
+    });
+    incoming.answer(encoded);
+  }
+}

@@ -1,0 +1,181 @@
+/** What is no proper call has a defined answer. */
+
+import { connect } from 'node:net';
+import { gzipSync } from 'node:zlib';
+import { Metadata } from 'nice-grpc';
+import { afterEach, describe, expect, test } from 'vitest';
+import {
+  type ClientPort,
+  type ClientPortOptions,
+  type Clients,
+  clientsOf,
+  failureOf,
+  startClientPort,
+} from '../../test/support/grpc/client-port.ts';
+import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
+import { callHeaders, endHeaders, frameTypes, grpcMessage } from '../../test/support/grpc/raw-http2.ts';
+import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
+import { PipelineRequest, PutRequest } from '../gen/kindred/v1/kv.ts';
+import { detailsTrailer, errorDetailOf } from './status.ts';
+
+let port: ClientPort;
+let clients: Clients;
+
+async function start(options: ClientPortOptions = {}): Promise<void> {
+  port = await startClientPort(options);
+  clients = clientsOf(port.address);
+}
+
+afterEach(async () => {
+  clients.channel.close();
+  await port.stop();
+});
+
+const key = { key: Buffer.from('k') };
+const value = { data: Buffer.from('x') };
+
+async function stillWorks(): Promise<void> {
+  await clients.keyValue.put({ key, value });
+  expect((await clients.keyValue.get({ key })).state).toBe(1);
+}
+
+test('messages up to the limit pass, larger ones are RESOURCE_EXHAUSTED', async () => {
+  await start({ messageBytesMax: 100_000 });
+  const below = PutRequest.fromPartial({ key, value: { data: Buffer.alloc(99_900) } });
+  await clients.keyValue.put(below);
+  const above = await failureOf((options) =>
+    clients.keyValue.put({ key, value: { data: Buffer.alloc(100_000) } }, options),
+  );
+  expect(above).toMatchObject({ code: 8, detail: { reason: 10, writeOutcome: 1 } });
+  await stillWorks();
+});
+
+test('headers up to the limit pass, larger ones are RESOURCE_EXHAUSTED with a detail', async () => {
+  await start();
+  const call = (bytes: number) => (options: object) =>
+    clients.keyValue.put({ key, value }, { ...options, metadata: Metadata({ 'x-pad': 'x'.repeat(bytes) }) });
+  await call(7000)({});
+  expect(await failureOf(call(8200))).toMatchObject({
+    code: 8,
+    detail: { reason: 10, field: 'metadata', writeOutcome: 1 },
+  });
+  const huge = await failureOf(call(70_000));
+  expect([8, 13, 14]).toContain(huge.code);
+  const many: Record<string, string> = {};
+  for (let i = 0; i < 400; i++) many[`x-${i}`] = 'y'.repeat(30);
+  const answer = await rawCall(port.address, many, grpcMessage(getRequest));
+  expect(answer.grpcStatus === '8' || answer.reset !== 0 || answer.httpStatus === 431).toBe(true);
+  await stillWorks();
+});
+
+test.each([
+  ['a message that does not parse', grpcMessage(Buffer.from([0xff, 0xff, 0xff, 0xff])), {}, ['3']],
+  ['a number beyond 2^53', grpcMessage(Buffer.from([10, 2, 18, 0x99])), {}, ['3']],
+  ['no message at all', undefined, {}, ['12', '13']],
+  [
+    'two messages on a unary call',
+    Buffer.concat([grpcMessage(getRequest), grpcMessage(getRequest)]),
+    {},
+    ['12'],
+  ],
+  ['a length of 4 GiB', grpcMessage(getRequest, 0, 0xffffffff), {}, ['8']],
+  ['half a message', grpcMessage(getRequest, 0, 1000), {}, ['12', '13', '3', undefined]],
+  ['the flag of compression without an encoding', grpcMessage(getRequest, 1), {}, ['0', '13', '12']],
+  ['gzip garbage', grpcMessage(Buffer.from('garbage'), 1), { 'grpc-encoding': 'gzip' }, ['13']],
+  ['a gzip bomb', grpcMessage(gzipSync(Buffer.alloc(200_000_000)), 1), { 'grpc-encoding': 'gzip' }, ['8']],
+  ['an unknown encoding', grpcMessage(getRequest, 1), { 'grpc-encoding': 'nonsense' }, ['12']],
+  ['an unknown method', grpcMessage(getRequest), { ':path': '/kindred.v1.KeyValueService/Nothing' }, ['12']],
+  ['a peer service', grpcMessage(getRequest), { ':path': '/kindred.peer.v1.PeerService/Data' }, ['12']],
+] as const)('%s has a defined answer', async (_, body, headers, expected) => {
+  await start();
+  const answer = await rawCall(port.address, headers, body);
+  expect(expected).toContain(answer.grpcStatus);
+  await stillWorks();
+  expect(port.incidents).toEqual([]);
+});
+
+const putRequest = PutRequest.encode(PutRequest.fromPartial({ key, value })).finish();
+const pipelineMessage = (bytes: number): Buffer =>
+  grpcMessage(
+    PipelineRequest.encode(
+      PipelineRequest.fromPartial({
+        operations: [
+          { id: bytes, op: { $case: 'put', value: { key, value: { data: Buffer.alloc(bytes) } } } },
+        ],
+      }),
+    ).finish(),
+  );
+const service = '/kindred.v1.KeyValueService';
+
+// Reason 21 is INVALID_REQUEST, 10 is TOO_LARGE.
+describe.each(['own', 'node'] as const)('HTTP/2 by %s: a write that is not taken in says so', (http2) => {
+  test.each([
+    ['too large', 'Put', grpcMessage(Buffer.alloc(100_001)), {}, 8, 10],
+    ['too large and not all there', 'Put', grpcMessage(putRequest, 0, 100_001), {}, 8, 10],
+    ['two messages', 'Put', Buffer.concat([grpcMessage(putRequest), grpcMessage(putRequest)]), {}, 12, 21],
+    ['no message', 'Put', undefined, {}, 12, 21],
+    ['compressed without an encoding', 'Put', grpcMessage(putRequest, 1), {}, 13, 21],
+    ['an unknown encoding', 'Put', grpcMessage(putRequest, 1), { 'grpc-encoding': 'nonsense' }, 12, 21],
+    ['gzip garbage', 'Put', grpcMessage(Buffer.from('no'), 1), { 'grpc-encoding': 'gzip' }, 13, 21],
+    [
+      'too large once it is unpacked',
+      'Put',
+      grpcMessage(gzipSync(Buffer.alloc(100_001)), 1),
+      { 'grpc-encoding': 'gzip' },
+      8,
+      10,
+    ],
+    ['a batch that is too large', 'BatchWrite', grpcMessage(Buffer.alloc(100_001)), {}, 8, 10],
+    ['a pipeline whose first message is too large', 'Pipeline', pipelineMessage(100_001), {}, 8, 10],
+    ['an unknown method', 'Append', grpcMessage(putRequest), {}, 12, 21],
+  ] as const)('%s', async (_, method, body, headers, code, reason) => {
+    await start({ http2, messageBytesMax: 100_000 });
+    const path = { ':path': `${service}/${method}`, ...headers };
+    const answer = await rawCall(port.address, path, body);
+    expect(answer).toMatchObject({
+      grpcStatus: String(code),
+      pushback: '-1',
+      detail: { reason, writeOutcome: 1, safeToRetry: true },
+    });
+    expect(port.observed).toEqual(method === 'Append' ? [] : [`${method} refused ${code} ${reason}`]);
+    // An earlier attempt may have reached a node that takes such requests.
+    const repeated = await rawCall(port.address, { ...path, 'grpc-previous-rpc-attempts': '1' }, body);
+    expect(repeated).toMatchObject({ grpcStatus: '10', detail: { reason, writeOutcome: 2 } });
+    expect(port.coordination.writes).toBe(0);
+  });
+
+  test('a read has no outcome', async () => {
+    await start({ http2, messageBytesMax: 100_000 });
+    const answer = await rawCall(port.address, {}, grpcMessage(Buffer.alloc(100_001)));
+    expect(answer).toMatchObject({ grpcStatus: '8', detail: { reason: 10, writeOutcome: 0 } });
+  });
+
+  test('a pipeline whose second message is too large does not say that the first was not applied', async () => {
+    await start({ http2, messageBytesMax: 100_000 });
+    port.coordination.before = () => new Promise<void>(() => {});
+    const client = new RawHttp2Client(port.server.port);
+    client.send(frameTypes.headers, endHeaders, 1, callHeaders(`${service}/Pipeline`, []));
+    client.send(frameTypes.data, 0, 1, pipelineMessage(1));
+    await expect.poll(() => port.coordination.writes).toBe(1);
+    client.send(frameTypes.data, 0, 1, pipelineMessage(100_001).subarray(0, 1_000));
+    await expect.poll(() => client.headers.at(-1)?.['grpc-status']).toBe('10');
+    const detail = errorDetailOf(Buffer.from(client.headers.at(-1)?.[detailsTrailer] ?? '', 'base64'));
+    expect(detail).toMatchObject({ reason: 10, writeOutcome: 2 });
+    client.socket.destroy();
+  });
+});
+
+test('what is no gRPC at all is refused in HTTP', async () => {
+  await start();
+  expect(
+    (await rawCall(port.address, { 'content-type': 'text/plain' }, grpcMessage(getRequest))).httpStatus,
+  ).toBe(415);
+  const garbage = connect(port.server.port, '127.0.0.1');
+  garbage.on('error', () => {});
+  garbage.write('GET / HTTP/1.1\r\nHost: x\r\n\r\n');
+  await new Promise<void>((resolve) => {
+    garbage.on('close', () => resolve());
+    garbage.resume();
+  });
+  await stillWorks();
+});

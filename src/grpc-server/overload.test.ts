@@ -1,0 +1,248 @@
+/** More work than a node takes on, and answers that clients do not take. */
+
+import { connect as connectHttp2 } from 'node:http2';
+import { connect } from 'node:net';
+import { createClientFactory } from 'nice-grpc';
+import { HealthDefinition } from 'nice-grpc-server-health';
+import { afterEach, expect, test } from 'vitest';
+import {
+  type ClientPort,
+  type ClientPortOptions,
+  type Clients,
+  clientsOf,
+  failureOf,
+  startClientPort,
+} from '../../test/support/grpc/client-port.ts';
+import { withLateTimers } from '../../test/support/fakes/late-timers.ts';
+import { getRequest } from '../../test/support/grpc/raw-call.ts';
+import {
+  callHeaders,
+  endHeaders,
+  endStream,
+  frame,
+  frameTypes,
+  grpcMessage,
+  preface,
+} from '../../test/support/grpc/raw-http2.ts';
+import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
+import { BatchGetRequest, GetRequest } from '../gen/kindred/v1/kv.ts';
+
+let port: ClientPort;
+let clients: Clients;
+
+async function start(options: ClientPortOptions = {}): Promise<void> {
+  port = await startClientPort(options);
+  clients = clientsOf(port.address);
+}
+
+afterEach(async () => {
+  clients.channel.close();
+  await port.stop();
+});
+
+const key = { key: Buffer.from('k') };
+const value = { data: Buffer.from('x') };
+
+async function stillWorks(): Promise<void> {
+  await clients.keyValue.put({ key, value });
+  expect((await clients.keyValue.get({ key })).state).toBe(1);
+}
+
+test('calls that are reset at once cost no work', async () => {
+  await start();
+  const socket = connect(port.server.port, '127.0.0.1');
+  socket.on('error', () => {});
+  socket.resume();
+  const frames = [preface, frame(frameTypes.settings, 0, 0, Buffer.alloc(0))];
+  const cancel = Buffer.from([0, 0, 0, 8]);
+  for (let id = 1; id < 400; id += 2) {
+    frames.push(frame(frameTypes.headers, endHeaders, id, callHeaders('/kindred.v1.KeyValueService/Get')));
+    frames.push(frame(frameTypes.data, endStream, id, grpcMessage(getRequest)));
+    frames.push(frame(frameTypes.reset, 0, id, cancel));
+  }
+  // The answer to a last, proper call on the same connection comes after all of them were seen.
+  frames.push(frame(frameTypes.headers, endHeaders, 401, callHeaders('/kindred.v1.KeyValueService/Get')));
+  frames.push(frame(frameTypes.data, endStream, 401, grpcMessage(getRequest)));
+  socket.write(Buffer.concat(frames));
+  await expect.poll(() => port.coordination.reads).toBeGreaterThan(0);
+  await stillWorks();
+  socket.destroy();
+  // The last call and that of `stillWorks`.
+  expect(port.coordination.reads).toBe(2);
+});
+
+test('a full node refuses at once, and says when to come back', async () => {
+  await start({ requestsInFlightMax: 2 });
+  const waiting: (() => void)[] = [];
+  port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
+  const running = [clients.keyValue.put({ key, value }), clients.keyValue.put({ key, value })];
+  await expect.poll(() => waiting.length).toBe(2);
+  const put = { key, value, options: { requestId: Buffer.alloc(16, 7) } };
+  const failure = await failureOf((options) => clients.keyValue.put(put, options));
+  expect(failure).toMatchObject({ code: 8, detail: { reason: 13, writeOutcome: 1, safeToRetry: true } });
+  const waitMs = (failure.detail?.retryAfter?.nanos ?? 0) / 1_000_000;
+  expect(waitMs).toBeGreaterThanOrEqual(50);
+  expect(waitMs).toBeLessThanOrEqual(101);
+  expect(Number(failure.pushback)).toBe(Math.ceil(waitMs));
+  expect(port.observed).toContain('Put refused 8 13');
+  for (const resume of waiting) resume();
+  await Promise.all(running);
+  port.coordination.before = () => {};
+  await stillWorks();
+  expect(port.server.requestsInFlight).toBe(0);
+  expect(port.server.bytesInFlight).toBe(0);
+});
+
+test('bytes in flight are bounded too', async () => {
+  await start({ bytesInFlightMax: 1500 });
+  const waiting: (() => void)[] = [];
+  port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
+  const big = { data: Buffer.alloc(1000) };
+  const running = clients.keyValue.put({ key, value: big });
+  await expect.poll(() => waiting.length).toBe(1);
+  expect(
+    (await failureOf((options) => clients.keyValue.put({ key, value: big }, options))).detail?.reason,
+  ).toBe(13);
+  for (const resume of waiting) resume();
+  await running;
+});
+
+/** A client that sends calls of one method, and takes no byte of what is answered. */
+function neverReading(
+  method: string,
+  request: Uint8Array,
+  count: number,
+): { refused: number; close(): void } {
+  const session = connectHttp2(`http://${port.address}`, { settings: { initialWindowSize: 0 } });
+  session.on('error', () => {});
+  const state = { refused: 0, close: () => session.destroy() };
+  for (let i = 0; i < count; i++) {
+    const stream = session.request({
+      ':method': 'POST',
+      ':path': `/kindred.v1.KeyValueService/${method}`,
+      'content-type': 'application/grpc',
+      te: 'trailers',
+    });
+    stream.on('error', () => {});
+    stream.on('response', (headers) => {
+      if (headers['grpc-status'] === '8') state.refused++;
+    });
+    stream.end(grpcMessage(request));
+  }
+  return state;
+}
+
+const mebibyte = 1024 * 1024;
+
+test('answers that a client does not take are counted, and beyond the bound reads are refused', async () => {
+  await start({ bytesInFlightMax: 8 * mebibyte });
+  await clients.keyValue.put({ key, value: { data: Buffer.alloc(mebibyte - 1024) } });
+  const request = GetRequest.encode(GetRequest.fromPartial({ key })).finish();
+  const silent = neverReading('Get', request, 100);
+  await expect.poll(() => port.coordination.reads + silent.refused).toBeGreaterThanOrEqual(100);
+  await expect.poll(() => silent.refused).toBeGreaterThanOrEqual(92);
+  expect(port.server.bytesInFlight).toBeGreaterThan(6 * mebibyte);
+  expect(port.server.bytesInFlight).toBeLessThanOrEqual(8 * mebibyte);
+  expect(await failureOf((options) => clients.keyValue.get({ key }, options))).toMatchObject({
+    code: 8,
+    detail: { reason: 13, safeToRetry: true },
+  });
+  silent.close();
+  await expect.poll(() => port.server.bytesInFlight).toBe(0);
+  expect((await clients.keyValue.get({ key })).versions).toHaveLength(1);
+});
+
+test('a full node gives up answers that nobody takes for as long as a call may last', async () => {
+  await start({ bytesInFlightMax: 4 * mebibyte, requestMsMax: 200 });
+  await clients.keyValue.put({ key, value: { data: Buffer.alloc(mebibyte - 1024) } });
+  const request = GetRequest.encode(GetRequest.fromPartial({ key })).finish();
+  const silent = neverReading('Get', request, 20);
+  await expect.poll(() => silent.refused).toBeGreaterThan(0);
+  await expect.poll(() => port.server.bytesInFlight).toBe(0);
+  expect((await clients.keyValue.get({ key })).versions).toHaveLength(1);
+  silent.close();
+});
+
+test.each([
+  ['Get', getRequest],
+  ['BatchGet', BatchGetRequest.encode(BatchGetRequest.fromPartial({ keys: [key] })).finish()],
+])('a full node lets a client go on that takes the answer of %s slowly', async (method, request) => {
+  const { env: real, late } = withLateTimers();
+  const monotonicMs = (): number => real.clock.monotonicMs() + late.clock.monotonicMs();
+  const env = { ...real, clock: { ...real.clock, monotonicMs } };
+  await start({ env, bytesInFlightMax: 2.5 * mebibyte, requestMsMax: 5_000 });
+  await clients.keyValue.put({ key, value: { data: Buffer.alloc(mebibyte - 1024) } });
+  const [slow, stalled] = [new RawHttp2Client(port.server.port), new RawHttp2Client(port.server.port)];
+  for (const client of [slow, stalled]) {
+    client.send(frameTypes.headers, endHeaders, 1, callHeaders(`/kindred.v1.KeyValueService/${method}`));
+    client.send(frameTypes.data, endStream, 1, grpcMessage(request));
+    await expect.poll(() => client.body(1).length).toBe(65_535);
+  }
+  expect(await failureOf((options) => clients.keyValue.get({ key }, options))).toMatchObject({ code: 8 });
+  late.advance(3_000);
+  const take = (bytes: number): void => {
+    slow.widen(0, bytes);
+    slow.widen(1, bytes);
+  };
+  take(16_384);
+  await expect.poll(() => slow.body(1).length).toBeGreaterThan(65_535);
+  late.advance(3_000);
+  await expect.poll(() => stalled.resetCode(1)).toBe(8);
+  take(mebibyte);
+  const isWhole = (): boolean => slow.body(1).length > mebibyte - 1024;
+  await expect.poll(() => isWhole() || slow.resetCode(1) !== undefined).toBe(true);
+  for (const { socket } of [slow, stalled]) socket.destroy();
+  expect(isWhole()).toBe(true);
+});
+
+test('a batch that is not taken stops after a few answers', async () => {
+  await start();
+  await clients.keyValue.put({ key, value: { data: Buffer.alloc(mebibyte - 1024) } });
+  const batch = BatchGetRequest.fromPartial({ keys: Array.from({ length: 500 }, () => key) });
+  const silent = neverReading('BatchGet', BatchGetRequest.encode(batch).finish(), 1);
+  await expect.poll(() => port.server.bytesInFlight).toBeGreaterThan(mebibyte);
+  await stillWorks();
+  expect(port.coordination.reads).toBeLessThan(40);
+  silent.close();
+  await expect.poll(() => port.server.requestsInFlight + port.server.bytesInFlight).toBe(0);
+});
+
+/** Every operation takes so long on the one thread, as if it were work. */
+function worksFor(ms: number): void {
+  port.coordination.before = () => {
+    const untilMs = performance.now() + ms;
+    while (performance.now() < untilMs);
+  };
+}
+
+test('more than the node does: what has waited too long is refused at once, and health is not', async () => {
+  // No call may reach its deadline, however slow the machine is.
+  await start({ queueMsMax: 20, streamsPerConnectionMax: 1_000, requestMs: 60_000, requestMsMax: 60_000 });
+  worksFor(5);
+  const health = createClientFactory().create(HealthDefinition, clients.channel);
+  let refused = 0;
+  let served = 0;
+  // Each of 400 clients asks again as soon as it is answered, so the queue gets no shorter.
+  const calls = Array.from({ length: 400 }, async () => {
+    while (refused <= 100) {
+      await failureOf((options) => clients.keyValue.put({ key, value }, options)).then(
+        (failure) => {
+          refused++;
+          expect(failure).toMatchObject({
+            code: 8,
+            detail: { reason: 13, writeOutcome: 1, safeToRetry: true },
+          });
+          expect(failure.detail?.retryAfter?.nanos).toBeGreaterThan(0);
+        },
+        () => served++,
+      );
+    }
+  });
+  const healthy = await health.check({ service: '' });
+  expect(healthy.status).toBe(1);
+  await Promise.all(calls);
+  // A burst of 100 ms is not refused.
+  expect(served).toBeGreaterThan(10);
+  port.coordination.before = () => {};
+  await stillWorks();
+});

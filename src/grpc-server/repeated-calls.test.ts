@@ -1,0 +1,182 @@
+/** What a gRPC library with a retry policy is told, and what it reports to its user. */
+
+import { readFileSync } from 'node:fs';
+import { Metadata } from 'nice-grpc';
+import { afterEach, expect, test } from 'vitest';
+import {
+  type ClientPort,
+  type ClientPortOptions,
+  type Clients,
+  clientsOf,
+  failureOf,
+  startClientPort,
+} from '../../test/support/grpc/client-port.ts';
+import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
+import { grpcMessage } from '../../test/support/grpc/raw-http2.ts';
+import { PipelineRequest } from '../gen/kindred/v1/kv.ts';
+
+let port: ClientPort;
+let clients: Clients;
+
+async function start(options: ClientPortOptions = {}): Promise<void> {
+  port = await startClientPort(options);
+  clients = clientsOf(port.address);
+}
+
+afterEach(async () => {
+  clients.channel.close();
+  await port.stop();
+});
+
+const key = { key: Buffer.from('k') };
+const value = { data: Buffer.from('x') };
+
+/** The write calls of one message, each with a request id or without. */
+function writeCalls(options: object): Record<string, (requestId: Uint8Array) => Promise<unknown>> {
+  const { keyValue } = clients;
+  const expiry = { $case: 'never', value: true } as const;
+  return {
+    Put: (requestId) => keyValue.put({ key, value, options: { requestId } }, options),
+    Delete: (requestId) => keyValue.delete({ key, options: { requestId } }, options),
+    Touch: (requestId) => keyValue.touch({ key, expiry, options: { requestId } }, options),
+    async BatchWrite(requestId) {
+      const mutations = [{ op: { $case: 'put', value: { key, value } } as const }];
+      for await (const _ of keyValue.batchWrite({ mutations, options: { requestId } }, options));
+    },
+  };
+}
+
+const repeated = Metadata({ 'grpc-previous-rpc-attempts': '1' });
+const requestId = Buffer.alloc(16, 7);
+
+async function expectUnknownOfAllWrites(reason: number): Promise<void> {
+  for (const name of Object.keys(writeCalls({}))) {
+    for (const [id, safeToRetry] of [
+      [requestId, true],
+      [Buffer.alloc(0), false],
+    ] as const) {
+      const failure = await failureOf((options) =>
+        (writeCalls({ ...options, metadata: repeated })[name] as (id: Uint8Array) => Promise<unknown>)(id),
+      );
+      expect([name, failure], name).toMatchObject([
+        name,
+        { code: 10, detail: { reason, writeOutcome: 2, safeToRetry } },
+      ]);
+    }
+  }
+}
+
+test('a draining node leaves the outcome of a repeated write unknown', async () => {
+  await start();
+  let release: () => void = () => {};
+  port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
+  const slow = clients.keyValue.get({ key });
+  await expect.poll(() => port.coordination.reads).toBe(1);
+  const drained = port.server.drain(10_000);
+  await expectUnknownOfAllWrites(23);
+  expect(
+    await failureOf((options) => clients.keyValue.get({ key }, { ...options, metadata: repeated })),
+  ).toMatchObject({ code: 14, detail: { writeOutcome: 0, safeToRetry: true } });
+  release();
+  await slow;
+  await drained;
+});
+
+test('a full node leaves the outcome of a repeated write unknown', async () => {
+  await start({ requestsInFlightMax: 1 });
+  let release: () => void = () => {};
+  port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
+  const slow = clients.keyValue.get({ key });
+  await expect.poll(() => port.coordination.reads).toBe(1);
+  await expectUnknownOfAllWrites(13);
+  release();
+  await slow;
+});
+
+test('a repeated write is in doubt when its headers are too long, and not when its bytes are no message', async () => {
+  await start();
+  const metadata = Metadata({ 'grpc-previous-rpc-attempts': '2', 'x-pad': 'x'.repeat(8200) });
+  const put = { key, value, options: { requestId } };
+  expect(await failureOf((options) => clients.keyValue.put(put, { ...options, metadata }))).toMatchObject({
+    code: 10,
+    detail: { reason: 10, field: 'metadata', writeOutcome: 2, safeToRetry: true },
+  });
+  const headers = { ':path': '/kindred.v1.KeyValueService/Put', 'grpc-previous-rpc-attempts': '1' };
+  const answer = await rawCall(port.address, headers, grpcMessage(Buffer.from([0xff, 0xff, 0xff, 0xff])));
+  // No node can have read them, so the earlier attempts did nothing either.
+  expect(answer.grpcStatus).toBe('3');
+  expect(answer.message).toContain('does not parse');
+});
+
+test('a stream whose second message does not parse does not say that nothing of the first was applied', async () => {
+  await start();
+  let release: () => void = () => {};
+  port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
+  const put = { $case: 'put', value: { key, value } } as const;
+  const message = PipelineRequest.encode(PipelineRequest.fromPartial({ operations: [{ id: 1, op: put }] }));
+  const malformed = grpcMessage(Buffer.from([0xff, 0xff, 0xff, 0xff]));
+  const path = { ':path': '/kindred.v1.KeyValueService/Pipeline' };
+  const answer = await rawCall(port.address, path, Buffer.concat([grpcMessage(message.finish()), malformed]));
+  expect([answer.grpcStatus, answer.message]).toEqual([
+    '10',
+    expect.stringContaining('may have been applied'),
+  ]);
+  expect(port.coordination.writes).toBe(1);
+  release();
+  // And where nothing came before it, nothing was applied.
+  expect((await rawCall(port.address, path, malformed)).grpcStatus).toBe('3');
+});
+
+// ---- what the library is told ------------------------------------------------------------------
+
+const put = { key, value, options: { requestId } };
+
+test.each(['own', 'node'] as const)(
+  'HTTP/2 by %s: a refusal that no repetition helps forbids the library to repeat the call',
+  async (http2) => {
+    await start({ http2, messageBytesMax: 100_000, requestsInFlightMax: 1 });
+    const { keyValue } = clients;
+    const pushbackOf = async (call: (options: object) => Promise<unknown>): Promise<string | undefined> =>
+      (await failureOf(call)).pushback;
+    const large = { data: Buffer.alloc(200_000) };
+    const long = Metadata({ 'x-pad': 'x'.repeat(9_000) });
+    const all = async (answers: AsyncIterable<unknown>): Promise<void> => {
+      for await (const _ of answers);
+    };
+    const mutations = [{ op: { $case: 'put', value: { key, value: large } } as const }];
+    expect({
+      headers: await pushbackOf((options) => keyValue.put(put, { ...options, metadata: long })),
+      key: await pushbackOf((options) => keyValue.put({ ...put, key: { key: Buffer.alloc(0) } }, options)),
+      bucket: await pushbackOf((options) => keyValue.put({ ...put, key: { ...key, bucket: 'no' } }, options)),
+      message: await pushbackOf((options) => keyValue.put({ ...put, value: large }, options)),
+      batch: await pushbackOf((options) => all(keyValue.batchWrite({ mutations }, options))),
+      method: (await rawCall(port.address, { ':path': '/no/Method' }, grpcMessage(getRequest))).pushback,
+    }).toEqual({ headers: '-1', key: '-1', bucket: '-1', message: '-1', batch: '-1', method: '-1' });
+
+    let release: () => void = () => {};
+    port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
+    const slow = keyValue.get({ key });
+    await expect.poll(() => port.coordination.reads).toBe(1);
+    expect(Number(await pushbackOf((options) => keyValue.put(put, options)))).toBeGreaterThan(0);
+    expect(Number(await pushbackOf((options) => keyValue.get({ key }, options)))).toBeGreaterThan(0);
+    // The server does not begin a repeated write without a request id.
+    expect(await pushbackOf((options) => keyValue.put({ key, value }, options))).toBe('-1');
+    const drained = port.server.drain(10_000);
+    expect(await pushbackOf((options) => keyValue.put(put, options))).toBeUndefined();
+    expect(await pushbackOf((options) => keyValue.put({ key, value }, options))).toBe('-1');
+    release();
+    await slow;
+    await drained;
+  },
+);
+
+test('a write that is certainly refused is sent once, and stays refused', async () => {
+  await start();
+  const config = readFileSync('docs/develop/service-config-request-ids.json', 'utf8');
+  const repeating = clientsOf(port.address, { 'grpc.service_config': config });
+  const metadata = Metadata({ 'x-pad': 'x'.repeat(9_000) });
+  const failure = await failureOf((options) => repeating.keyValue.put(put, { ...options, metadata }));
+  expect(failure).toMatchObject({ code: 8, detail: { reason: 10, writeOutcome: 1 } });
+  expect(port.observed).toEqual(['Put refused 8 10']);
+  repeating.channel.close();
+});

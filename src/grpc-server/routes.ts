@@ -1,0 +1,64 @@
+/** The methods of the services by path, for grpc-js and for Kindred's own HTTP/2. */
+
+import type {
+  handleBidiStreamingCall,
+  handleServerStreamingCall,
+  handleUnaryCall,
+  UntypedHandleCall,
+} from '@grpc/grpc-js';
+import type { Permission } from '../core/access/permission.ts';
+import { AnswerStreamHandler } from './handlers/server-stream-handler.ts';
+import { whenVerified } from './caller-access.ts';
+import { DuplexHandler } from './handlers/duplex-handler.ts';
+import { GrpcJsUnaryCall } from './transports/grpc-js-call.ts';
+import type { HandlerParts } from './handlers/handler-parts.ts';
+import type { TakeUnaryCall } from './incoming-call.ts';
+import type { Method } from './method.ts';
+import type { Service } from './service.ts';
+import { unaryHandler } from './handlers/unary-handler.ts';
+
+export interface Route {
+  /** `/kindred.v1.KeyValueService/Get` */
+  readonly path: string;
+  readonly method: Method;
+  readonly type: 'unary' | 'serverStream' | 'bidi';
+  /** Takes a call that grpc-js carries. */
+  readonly handle: UntypedHandleCall;
+  /** For a unary method: takes a call, whatever carries it. */
+  readonly take?: TakeUnaryCall;
+}
+
+export function routesOf(
+  parts: HandlerParts,
+  { definition, handlers, permissions, writes, watches, alwaysOn }: Service,
+): readonly Route[] {
+  return Object.entries(definition.methods).map(([key, described]) => {
+    const handler = handlers[key];
+    const method: Method = {
+      name: described.name,
+      writes: writes.has(described.name),
+      watches: watches.has(described.name),
+      alwaysOn,
+      permission: permissions[key] as Permission<unknown>,
+      requestType: described.requestType,
+      responseType: described.responseType,
+    };
+    const path = `/${definition.fullName}/${described.name}`;
+    const begin = (call: DuplexHandler | AnswerStreamHandler<unknown, unknown>): void =>
+      whenVerified(parts.access, call, () => parts.queue.add(call, alwaysOn));
+    if (described.requestStream) {
+      const handle: handleBidiStreamingCall<Buffer, Buffer> = (call) =>
+        begin(new DuplexHandler(parts, method, handler, call));
+      return { path, method, type: 'bidi', handle: handle as UntypedHandleCall };
+    }
+    if (described.responseStream) {
+      const handle: handleServerStreamingCall<Buffer, Buffer> = (call) =>
+        begin(new AnswerStreamHandler(parts, method, handler, call));
+      return { path, method, type: 'serverStream', handle: handle as UntypedHandleCall };
+    }
+    const take = unaryHandler(parts, method, handler);
+    const handle: handleUnaryCall<Buffer, Buffer> = (call, callback) =>
+      take(new GrpcJsUnaryCall(call, callback));
+    return { path, method, type: 'unary', handle: handle as UntypedHandleCall, take };
+  });
+}

@@ -1,0 +1,237 @@
+/** The client port with both ways to speak HTTP/2: health, draining, connections and reflection. */
+
+import { connect, type Socket } from 'node:net';
+import { createClientFactory } from 'nice-grpc';
+import { HealthDefinition } from 'nice-grpc-server-health';
+import { afterEach, expect, test } from 'vitest';
+import {
+  type ClientPort,
+  type ClientPortOptions,
+  type Clients,
+  clientsOf,
+  failureOf,
+  startClientPort,
+} from '../../test/support/grpc/client-port.ts';
+import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
+import { callHeaders, endHeaders, endStream, frameTypes, grpcMessage } from '../../test/support/grpc/raw-http2.ts';
+import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
+import type { GetResponse } from '../gen/kindred/v1/kv.ts';
+
+let port: ClientPort;
+let clients: Clients;
+
+async function start(options: ClientPortOptions = {}): Promise<void> {
+  port = await startClientPort(options);
+  clients = clientsOf(port.address);
+}
+
+afterEach(async () => {
+  clients.channel.close();
+  await port.stop();
+});
+
+const key = { key: Buffer.from('k') };
+const value = { data: Buffer.from('x') };
+
+async function stillWorks(): Promise<void> {
+  await clients.keyValue.put({ key, value });
+  expect((await clients.keyValue.get({ key })).state).toBe(1);
+}
+
+// ---- both ways to speak HTTP/2 --------------------------------------------------------------
+
+function versionBytes(answer: GetResponse | undefined): number {
+  const content = answer?.versions[0]?.body;
+  return content?.$case === 'value' ? content.value.data.length : 0;
+}
+
+test.each(['own', 'node'] as const)(
+  'HTTP/2 by %s: calls, streams, clients without a table',
+  async (http2) => {
+    await start({ http2 });
+    await stillWorks();
+    const found: number[] = [];
+    const large = { data: Buffer.alloc(1_000_000, 'not the same everywhere') };
+    await clients.keyValue.put({ key: { key: Buffer.from('large') }, value: large });
+    const keys = ['k', 'large', 'large', 'absent'].map((name) => ({ key: Buffer.from(name) }));
+    for await (const { result } of clients.keyValue.batchGet({ keys })) {
+      found.push(versionBytes(result));
+    }
+    expect(found.sort((a, b) => a - b)).toEqual([0, 1, 1_000_000, 1_000_000]);
+    expect(versionBytes(await clients.keyValue.get({ key: { key: Buffer.from('large') } }))).toBe(1_000_000);
+    for (const settings of [{}, { headerTableSize: 0 }, { initialWindowSize: 100 }]) {
+      expect(await rawCall(port.address, {}, grpcMessage(getRequest), settings)).toMatchObject({
+        grpcStatus: '0',
+        reset: 0,
+      });
+    }
+  },
+);
+
+test.each(['own', 'node'] as const)('HTTP/2 by %s: metadata may begin or end in a space', async (http2) => {
+  await start({ http2 });
+  const client = new RawHttp2Client(port.server.port);
+  const head = callHeaders('/kindred.v1.KeyValueService/Get', [
+    ['x-name', ' Ada '],
+    ['x-tab', '\t'],
+  ]);
+  client.send(frameTypes.headers, endHeaders, 1, head);
+  client.send(frameTypes.data, endStream, 1, grpcMessage(getRequest));
+  await expect.poll(() => client.headers.at(-1)?.['grpc-status']).toBe('0');
+  client.socket.destroy();
+});
+
+// ---- health and draining -------------------------------------------------------------------
+
+test('health: serving by name, unknown names, and watches that hear of a drain', async () => {
+  await start();
+  const health = createClientFactory().create(HealthDefinition, clients.channel);
+  expect((await health.check({ service: '' })).status).toBe(1);
+  expect((await health.check({ service: 'kindred.v1.KeyValueService' })).status).toBe(1);
+  expect(await failureOf((options) => health.check({ service: 'nobody' }, options))).toMatchObject({
+    code: 5,
+  });
+  const seen: number[] = [];
+  const watching = (async () => {
+    for await (const { status } of health.watch({ service: '' })) seen.push(status);
+  })();
+  await expect.poll(() => seen).toEqual([1]);
+  await port.server.drain(1000);
+  await expect.poll(() => seen).toEqual([1, 2]);
+  expect((await health.check({ service: '' })).status).toBe(2);
+  await port.stop();
+  await watching.catch(() => {});
+});
+
+test('a draining node refuses new calls by name and finishes those it has', async () => {
+  await start();
+  let release: () => void = () => {};
+  port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
+  const slow = clients.keyValue.put({ key, value });
+  await expect.poll(() => port.coordination.writes).toBe(1);
+  const drained = port.server.drain(5000);
+  const failure = await failureOf((options) => clients.keyValue.put({ key, value }, options));
+  expect(failure).toMatchObject({ code: 14, detail: { reason: 23, writeOutcome: 1, safeToRetry: true } });
+  expect((await failureOf((options) => clients.keyValue.get({ key }, options))).detail).toMatchObject({
+    reason: 23,
+    writeOutcome: 0,
+  });
+  // The port closes as soon as the last handler is done. Its answer must arrive all the same.
+  const stopped = drained.then(async (all) => {
+    await port.server.close();
+    return all;
+  });
+  release();
+  expect((await slow).dot?.counter).toBe(1);
+  expect(await stopped).toBe(true);
+});
+
+test('draining is bounded, and closing cuts off what still runs', async () => {
+  await start();
+  port.coordination.before = () => new Promise<void>(() => {});
+  const stuck = failureOf((options) => clients.keyValue.get({ key }, options));
+  await expect.poll(() => port.coordination.reads).toBe(1);
+  expect(await port.server.drain(50)).toBe(false);
+  await port.stop();
+  expect(await stuck).toMatchObject({ code: 14, detail: undefined });
+});
+
+// ---- connections -------------------------------------------------------------------------
+
+test('no connection may have more than its streams', async () => {
+  await start({ streamsPerConnectionMax: 4 });
+  const waiting: (() => void)[] = [];
+  port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
+  const calls = Array.from({ length: 20 }, () => clients.keyValue.get({ key }));
+  await expect.poll(() => waiting.length).toBe(4);
+  let most = 0;
+  await expect
+    .poll(() => {
+      most = Math.max(most, waiting.length);
+      for (const resume of waiting.splice(0)) resume();
+      return port.coordination.reads;
+    })
+    .toBe(20);
+  for (const resume of waiting.splice(0)) resume();
+  await Promise.all(calls);
+  expect(most).toBe(4);
+});
+
+test('connections are capped, and those beyond are closed at once', async () => {
+  await start({ connectionsMax: 3 });
+  await stillWorks();
+  const sockets: Socket[] = [];
+  let closed = 0;
+  for (let i = 0; i < 6; i++) {
+    const socket = connect(port.server.port, '127.0.0.1');
+    socket.on('error', () => {});
+    socket.on('close', () => closed++);
+    socket.resume();
+    sockets.push(socket);
+  }
+  await expect.poll(() => closed).toBe(4);
+  expect(port.server.connections).toBe(3);
+  for (const socket of sockets) socket.destroy();
+  await expect.poll(() => port.server.connections).toBe(1);
+  await stillWorks();
+});
+
+// ---- reflection --------------------------------------------------------------------------
+
+test('services that are always on take short requests only', async () => {
+  await start();
+  for (const path of [
+    '/grpc.reflection.v1.ServerReflection/ServerReflectionInfo',
+    '/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo',
+    '/grpc.health.v1.Health/Check',
+    '/grpc.health.v1.Health/Watch',
+  ]) {
+    const name = Buffer.alloc(5000, 0x61);
+    const request = Buffer.concat([Buffer.from([0x0a, 0x88, 0x27]), name]);
+    const answer = await rawCall(port.address, { ':path': path }, grpcMessage(request));
+    expect([path, answer.grpcStatus, answer.body.length]).toEqual([path, '3', 0]);
+    expect(answer.message).toContain('5,003 bytes');
+  }
+});
+
+test.each(['v1', 'v1alpha'])(
+  'reflection %s: lists, describes, and survives a group that never ends',
+  async (version) => {
+    await start();
+    const path = `/grpc.reflection.${version}.ServerReflection/ServerReflectionInfo`;
+    const ask = async (request: Uint8Array): Promise<string> =>
+      (await rawCall(port.address, { ':path': path }, grpcMessage(request))).body;
+    const question = (field: number, name: string): Buffer =>
+      Buffer.concat([Buffer.from([field * 8 + 2, name.length]), Buffer.from(name)]);
+    const listed = await ask(question(7, ''));
+    expect(listed).toContain('kindred.v1.KeyValueService');
+    expect(listed).toContain('grpc.health.v1.Health');
+    expect(listed).not.toContain('kindred.peer');
+    expect(await ask(question(4, 'grpc.health.v1.Health'))).toContain('grpc/health/v1/health.proto');
+    for (const symbol of [
+      'kindred.v1.KeyValueService',
+      'kindred.v1.KeyValueService.Get',
+      'kindred.v1.GetResponse.State',
+    ]) {
+      const found = await ask(question(4, symbol));
+      // The file and what it imports.
+      for (const file of [
+        'kindred/v1/kv.proto',
+        'kindred/v1/types.proto',
+        'google/protobuf/duration.proto',
+      ]) {
+        expect(found).toContain(file);
+      }
+    }
+    expect(await ask(question(3, 'kindred/v1/bucket.proto'))).toContain('BucketService');
+    expect(await ask(question(4, 'kindred.peer.v1.PeerService'))).toContain('no such symbol');
+    expect(await ask(Buffer.from([5 * 8 + 2, 0]))).toContain('no extensions');
+    expect(await ask(Buffer.alloc(0))).toContain('no such question');
+    // google-protobuf loops for ever over the first of these.
+    for (const endless of [[0x0b], [0x0b, 0x08, 0x01], Array(10_000).fill(0x0b), [0x0c]]) {
+      const answer = await rawCall(port.address, { ':path': path }, grpcMessage(Buffer.from(endless)));
+      expect(answer.grpcStatus).toBe('3');
+    }
+    await stillWorks();
+  },
+);

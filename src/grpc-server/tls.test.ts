@@ -1,0 +1,308 @@
+/** The client port over TLS, with real clients: who gets in, and what the others are told. */
+
+import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
+import { type AddressInfo, connect as connectTcp, createServer, type Socket } from 'node:net';
+import { connect as connectTls, type TLSSocket } from 'node:tls';
+import { ChannelCredentials } from '@grpc/grpc-js';
+import { afterEach, beforeAll, expect, test } from 'vitest';
+import {
+  type ClientPort,
+  type ClientPortOptions,
+  type Clients,
+  clientsOf,
+  failureOf,
+} from '../../test/support/grpc/client-port.ts';
+import { type SecureClientPort, startSecureClientPort } from '../../test/support/tls/secure-client-port.ts';
+import { TestAuthority } from '../../test/support/tls/test-authority.ts';
+import type { GateOptions } from '../tls/gate.ts';
+import type { KeyPair } from '../tls/issue-certificate.ts';
+import type { Call } from './service.ts';
+
+let authority: TestAuthority;
+let stranger: TestAuthority;
+let alice: KeyPair;
+beforeAll(async () => {
+  authority = await TestAuthority.create();
+  stranger = await TestAuthority.create();
+  alice = await authority.issue('client', 'alice');
+});
+
+const cleanups: (() => unknown)[] = [];
+afterEach(async () => {
+  for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
+});
+
+async function start(
+  rules: Partial<GateOptions> = {},
+  options: ClientPortOptions = {},
+): Promise<SecureClientPort> {
+  const port = await startSecureClientPort(authority, rules, options);
+  cleanups.push(() => port.stop());
+  return port;
+}
+
+/** A client that trusts the authority, or whatever `ca` says, and shows `shown`. */
+function client(port: ClientPort, shown?: KeyPair, ca = authority.certificate): Clients {
+  const credentials = ChannelCredentials.createSsl(
+    Buffer.from(ca),
+    shown && Buffer.from(shown.key),
+    shown && Buffer.from(shown.certificate),
+  );
+  const clients = clientsOf(port.address, {}, credentials);
+  cleanups.push(() => clients.channel.close());
+  return clients;
+}
+
+const key = { key: Buffer.from('k') };
+const value = { data: Buffer.from('x') };
+
+async function works({ keyValue }: Clients): Promise<void> {
+  await keyValue.put({ key, value });
+  expect((await keyValue.get({ key })).state).toBe(1);
+}
+
+async function refusal({ keyValue }: Clients): Promise<string> {
+  const read = await failureOf((options) => keyValue.get({ key }, options));
+  const write = await failureOf((options) => keyValue.put({ key, value }, options));
+  expect([read.code, write.code]).toEqual([16, 16]);
+  expect(write.detail).toMatchObject({ writeOutcome: 1, safeToRetry: true });
+  return read.details;
+}
+
+test.each(['own', 'node'] as const)('HTTP/2 by %s: calls, streams, and who calls', async (http2) => {
+  const callers = new Set<string>();
+  const onCall = ({ method, caller }: Call): void => {
+    callers.add(`${method} by ${caller?.bearer?.name}`);
+    if (caller !== undefined) expect(caller.commonName).toBe('alice');
+  };
+  const port = await start({ certificates: 'optional' }, { http2, onCall });
+  const known = client(port, alice);
+  await works(known);
+  await works(client(port));
+  const large = { data: Buffer.alloc(1_000_000, 'not the same everywhere') };
+  await known.keyValue.put({ key, value: large });
+  let found = 0;
+  for await (const { result } of known.keyValue.batchGet({ keys: [key, key, key] })) {
+    const body = result?.versions[0]?.body;
+    if (body?.$case === 'value') found += body.value.data.length;
+  }
+  expect(found).toBe(3_000_000);
+  expect([...callers].sort()).toEqual([
+    'BatchGet by alice',
+    'Get by alice',
+    'Get by undefined',
+    'Put by alice',
+    'Put by undefined',
+  ]);
+});
+
+test('plain text is refused with the reason, also by node:http2', async () => {
+  for (const http2 of ['own', 'node'] as const) {
+    const port = await start({}, { http2 });
+    const plain = clientsOf(port.address);
+    cleanups.push(() => plain.channel.close());
+    expect(await refusal(plain)).toMatch(/^this port takes TLS only, and the connection is plain text/);
+    expect(port.refused).toEqual(['plain-text']);
+    expect(port.coordination.writes).toBe(0);
+    await works(client(port));
+  }
+});
+
+test('while clients move, both are served', async () => {
+  const port = await start({ tls: 'optional' });
+  const plain = clientsOf(port.address);
+  cleanups.push(() => plain.channel.close());
+  await works(plain);
+  await works(client(port));
+});
+
+test('a client certificate is asked for, and checked wherever one is shown', async () => {
+  const expired = await authority.issue('client', 'bob', { from: -10, until: -1 });
+  const early = await authority.issue('client', 'bob', { from: 1, until: 2 });
+  const foreign = await stranger.issue('client', 'eve');
+  for (const certificates of ['optional', 'required'] as const) {
+    const port = await start({ certificates });
+    await works(client(port, alice));
+    if (certificates === 'optional') await works(client(port));
+    else
+      expect(await refusal(client(port))).toMatch(
+        /asks for a certificate, and the connection has shown none/,
+      );
+    expect(await refusal(client(port, expired))).toMatch(
+      /the connection has shown expired at 20.*Z, and the clock here says/,
+    );
+    expect(await refusal(client(port, early))).toMatch(
+      /is valid from 20.*Z on, and the clock here says .* compare the clocks/,
+    );
+    expect(await refusal(client(port, foreign))).toMatch(
+      /is signed by an authority that is not trusted here/,
+    );
+  }
+});
+
+test('versions, protocol, and no session that outlives its certificate', async () => {
+  const port = await start({ certificates: 'required' });
+  const options = {
+    port: port.server.port,
+    host: '127.0.0.1',
+    ca: authority.certificate,
+    ALPNProtocols: ['h2'],
+  };
+  const open = async (more: object): Promise<TLSSocket> => {
+    const socket = connectTls({ ...options, ...more });
+    cleanups.push(() => socket.destroy());
+    await new Promise<void>((resolve, reject) => {
+      socket.once('secureConnect', resolve).once('error', reject);
+    });
+    return socket;
+  };
+  for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {
+    const shown = { cert: alice.certificate, key: alice.key };
+    const socket = await open({ minVersion: version, maxVersion: version, ...shown });
+    expect([socket.getProtocol(), socket.alpnProtocol]).toEqual([version, 'h2']);
+    const session = socket.getSession();
+    expect((await open({ session, maxVersion: version })).isSessionReused()).toBe(false);
+  }
+  await expect(open({ minVersion: 'TLSv1.1', maxVersion: 'TLSv1.1' })).rejects.toThrow();
+  await expect(open({ ALPNProtocols: ['http/1.1'] })).rejects.toThrow(/no application protocol/i);
+});
+
+test('unfinished handshakes have a limit and a time, and keep nobody out', async () => {
+  const port = await start({ handshakesMax: 4, handshakeMsMax: 300 });
+  const idle = await Promise.all(
+    Array.from({ length: 12 }, async (): Promise<Socket> => {
+      const socket = connectTcp(port.server.port, '127.0.0.1');
+      cleanups.push(() => socket.destroy());
+      socket.on('error', () => {});
+      await new Promise((resolve) => socket.once('connect', resolve));
+      // The first bytes of a handshake that never goes on.
+      socket.write(Buffer.from([22, 3, 1, 0, 200, 1]));
+      return socket;
+    }),
+  );
+  await works(client(port));
+  await expect.poll(() => port.refused.filter((reason) => reason === 'too-many').length).toBeGreaterThan(7);
+  await expect.poll(() => port.gate.handshakes).toBe(0);
+  expect(port.refused).toContain('too-slow');
+  await expect.poll(() => idle.every((socket) => socket.closed)).toBe(true);
+  await works(client(port));
+});
+
+test('refused connections have a limit and a time, and keep nobody out', async () => {
+  const port = await start({ certificates: 'required', handshakesMax: 4, handshakeMsMax: 500 });
+  const strangers: Clients[] = [];
+  for (let count = 0; count < 6; count++) {
+    const stranger = count % 2 === 0 ? client(port) : clientsOf(port.address);
+    cleanups.push(() => stranger.channel.close());
+    strangers.push(stranger);
+    expect(await refusal(stranger)).toMatch(/TLS only|asks for a certificate/);
+    expect(port.server.connections).toBeLessThanOrEqual(4);
+  }
+  await works(client(port, alice));
+  await expect.poll(() => port.server.connections).toBe(1);
+  // Those who ask again hear it again.
+  expect(await refusal(strangers[0] as Clients)).toMatch(/asks for a certificate/);
+});
+
+test('a refused connection is not cut before the client was asked to leave', async () => {
+  const port = await start();
+  const session = connectHttp2(`http://${port.address}`);
+  cleanups.push(() => session.destroy());
+  const code = await new Promise((resolve, reject) => session.once('goaway', resolve).once('error', reject));
+  expect(code).toBe(0);
+  await expect.poll(() => port.server.connections).toBe(0);
+});
+
+test('a handshake may come in pieces', async () => {
+  const port = await start();
+  const proxy = createServer((from) => {
+    const to = connectTcp({ port: port.server.port, host: '127.0.0.1', noDelay: true });
+    to.on('error', () => {}).pipe(from);
+    from.on('error', () => {});
+    from.once('data', async (first: Buffer) => {
+      from.pause();
+      for (const [start, end] of [
+        [0, 1],
+        [1, 4],
+        [4, 5],
+        [5, 100],
+        [100, first.length],
+      ] as const) {
+        to.write(first.subarray(start, end));
+        await new Promise((resolve) => setTimeout(resolve, 5));
+      }
+      from.pipe(to);
+    });
+  });
+  await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
+  cleanups.push(() => proxy.close());
+  const address = `127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  const session = connectHttp2(`https://${address}`, { ca: authority.certificate });
+  cleanups.push(() => session.destroy());
+  await new Promise((resolve, reject) => session.once('remoteSettings', resolve).once('error', reject));
+});
+
+test('whoever connects and says nothing leaves no trace', async () => {
+  const port = await start();
+  for (let probes = 0; probes < 3; probes++) {
+    const socket = connectTcp(port.server.port, '127.0.0.1', () => socket.end());
+    await new Promise((resolve) => socket.once('close', resolve));
+  }
+  await expect.poll(() => [port.gate.handshakes, port.server.connections]).toEqual([0, 0]);
+  expect(port.refused).toEqual([]);
+});
+
+test('the log says once why handshakes fail, and from where', async () => {
+  const port = await start();
+  const distrust = (): Promise<Error> =>
+    new Promise((resolve) => {
+      connectTls({ port: port.server.port, host: '127.0.0.1', ca: stranger.certificate }).once(
+        'error',
+        resolve,
+      );
+    });
+  const distrustedTwice = async (): Promise<void> => {
+    for (let times = 0; times < 2; times++) await distrust();
+    await expect.poll(() => port.gate.handshakes).toBe(0);
+  };
+  await distrustedTwice();
+  await works(client(port));
+  await distrustedTwice();
+  expect(port.log).toEqual([]);
+  await distrustedTwice();
+  expect(port.log).toEqual([
+    expect.stringMatching(
+      /"from":"127\.0\.0\.1".*3 connections in a row ended .*: most often .* does not trust/,
+    ),
+  ]);
+});
+
+test('a new certificate is for new connections, and open ones go on', async () => {
+  const port = await start();
+  const shown = (session: ClientHttp2Session): string | undefined =>
+    (session.socket as TLSSocket).getPeerX509Certificate()?.serialNumber;
+  const open = async (): Promise<ClientHttp2Session> => {
+    const session = connectHttp2(`https://${port.address}`, { ca: authority.certificate });
+    cleanups.push(() => session.destroy());
+    await new Promise((resolve, reject) => session.once('remoteSettings', resolve).once('error', reject));
+    return session;
+  };
+  const known = client(port);
+  await works(known);
+  const before = await open();
+  port.credentials.write(await authority.issue('node', 'n1'));
+  await port.certificates.look();
+  const after = await open();
+  expect(shown(after)).not.toBe(shown(before));
+  await works(known);
+  expect(before.closed).toBe(false);
+});
+
+test('a drained port ends its connections', async () => {
+  const port = await start();
+  const session = connectHttp2(`https://${port.address}`, { ca: authority.certificate });
+  session.on('error', () => {});
+  await new Promise((resolve) => session.once('remoteSettings', resolve));
+  await port.stop();
+  await expect.poll(() => session.destroyed).toBe(true);
+});

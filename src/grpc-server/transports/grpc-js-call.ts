@@ -1,0 +1,108 @@
+/** Calls that grpc-js carries, in the form that their handlers use. */
+
+import type { Metadata, ServerUnaryCall, StatusObject, sendUnaryData } from '@grpc/grpc-js';
+import {
+  type CallStream,
+  type IncomingCall,
+  type IncomingUnaryCall,
+  nobody,
+  previousAttemptsHeader,
+  type ShownHeaders,
+} from '../incoming-call.ts';
+
+type AnyServerCall = Pick<ServerUnaryCall<Buffer, unknown>, 'metadata' | 'getDeadline'>;
+
+export class GrpcJsCall implements IncomingCall {
+  readonly #call: AnyServerCall;
+  #shown: ShownHeaders | undefined;
+
+  get connection(): object {
+    return streamOf(this.#call).session ?? nobody;
+  }
+
+  constructor(call: AnyServerCall) {
+    this.#call = call;
+  }
+
+  get shown(): ShownHeaders {
+    this.#shown ??= { authorization: this.#call.metadata.get('authorization')[0]?.toString() };
+    return this.#shown;
+  }
+
+  headerBytes(): number {
+    return metadataBytes(this.#call.metadata);
+  }
+
+  isRetry(): boolean {
+    const values = this.#call.metadata.get(previousAttemptsHeader);
+    return values.length > 0 && Number(values[0]) > 0;
+  }
+
+  deadlineEpochMs(): number {
+    return Number(this.#call.getDeadline());
+  }
+}
+
+export class GrpcJsUnaryCall extends GrpcJsCall implements IncomingUnaryCall {
+  readonly request: Buffer;
+  readonly #call: ServerUnaryCall<Buffer, Buffer>;
+  readonly #callback: sendUnaryData<Buffer>;
+
+  constructor(call: ServerUnaryCall<Buffer, Buffer>, callback: sendUnaryData<Buffer>) {
+    super(call);
+    this.request = call.request;
+    requestReceived(call);
+    this.#call = call;
+    this.#callback = callback;
+  }
+
+  get cancelled(): boolean {
+    return this.#call.cancelled;
+  }
+
+  get stream(): CallStream {
+    return streamOf(this.#call);
+  }
+
+  onceOver(listener: () => void): void {
+    // grpc-js emits this at every end of a call, successful ones included.
+    this.#call.once('cancelled', listener);
+  }
+
+  answer(message: Buffer): void {
+    this.#callback(null, message);
+  }
+
+  fail(status: StatusObject): void {
+    this.#callback(status);
+  }
+}
+
+/** The HTTP/2 stream beneath a call of grpc-js. */
+export function streamOf(call: object): CallStream {
+  // No public member of grpc-js tells whether it has ended the call itself. `server.test.ts` fails if this one goes.
+  return (call as { readonly call: { readonly stream: CallStream } }).call.stream;
+}
+
+/** The streams whose request, or first request, was given to a handler. */
+const receivedStreams = new WeakSet<object>();
+
+/** A handler has received the request of this call, or one of them. */
+export function requestReceived(call: object): void {
+  receivedStreams.add(streamOf(call));
+}
+
+export function hasReceivedRequest(stream: object): boolean {
+  return receivedStreams.has(stream);
+}
+
+function metadataBytes(metadata: Metadata): number {
+  const headers = metadata.toHttp2Headers();
+  let bytes = 0;
+  for (const name in headers) {
+    const values = headers[name];
+    if (Array.isArray(values)) for (const value of values) bytes += name.length + value.length;
+    else bytes += name.length + String(values ?? '').length;
+  }
+  return bytes;
+}

@@ -1,0 +1,326 @@
+/**
+ * Serves plain unary calls on node:http2 (`listen.http2: node`) without grpc-js, because the objects that grpc-js creates for
+ * every call cost as much as HTTP/2 itself (ADR 21). grpc-js serves all other calls on the same connections.
+ *
+ * No timer ends a plain call at its deadline. The node gives up before, and the client resets the stream when it stops waiting.
+ */
+
+import {
+  constants,
+  type Http2Server,
+  type IncomingHttpHeaders,
+  type OutgoingHttpHeaders,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+} from 'node:http2';
+import { type Server, type StatusObject, status } from '@grpc/grpc-js';
+import { type UploadBudget, uploadWindow } from '../../core/admission/upload-window.ts';
+import type { Env } from '../../env/env.ts';
+import { endWhenOld } from '../../http2/connection-age.ts';
+import { initialWindow, windowMax } from '../../http2/frame.ts';
+import { connectionWindow } from '../../http2/receive-window.ts';
+import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
+import { framed, isPlainType, ownHeaders, prefixBytes, timeoutMsOf } from '../grpc-protocol.ts';
+import {
+  type CallRoutes,
+  type IncomingUnaryCall,
+  nobody,
+  previousAttemptsHeader,
+  type RefuseUnread,
+  type ShownHeaders,
+  type TakeUnaryCall,
+} from '../incoming-call.ts';
+import { ageGraceMs } from './own-connections.ts';
+
+export interface NodeHttp2Options {
+  readonly messageBytesMax: number;
+  readonly connectionAgeMs: number;
+}
+
+export interface NodeHttp2Dependencies {
+  readonly env: Env;
+  readonly uploads: UploadBudget;
+  readonly routes: CallRoutes;
+  /** Asks the long streams of a connection to finish. */
+  readonly endStreamsOf: (connection: object) => void;
+}
+
+/** Members of grpc-js that are used here although they are not public. `server.test.ts` fails if one goes. */
+interface GrpcInternals {
+  readonly http2Servers: ReadonlyMap<Http2Server, unknown>;
+  /** Counts the stream as a sign of life, for the bound on idle connections. */
+  onStreamOpened(stream: ServerHttp2Stream): void;
+}
+
+/** Takes the plain unary calls of these routes away from grpc-js. Call it once its connection injector exists. */
+export function serveNodeHttp2(
+  grpc: Server,
+  dependencies: NodeHttp2Dependencies,
+  options: NodeHttp2Options,
+): void {
+  const internals = grpc as unknown as GrpcInternals;
+  for (const http2 of internals.http2Servers.keys()) {
+    http2.on('session', (session) => {
+      widenWindows(session, dependencies.uploads);
+      endSessionWhenOld(session, dependencies, options);
+    });
+    const others = http2.listeners('stream') as ((
+      stream: ServerHttp2Stream,
+      headers: IncomingHttpHeaders,
+    ) => void)[];
+    http2.removeAllListeners('stream');
+    http2.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
+      const take = isPlain(headers) ? dependencies.routes.unary.get(headers[':path'] as string) : undefined;
+      if (take === undefined) {
+        shortenTimeout(headers);
+        correctAnswers(stream, headers, dependencies.routes.refuseUnread);
+        for (const other of others) other(stream, headers);
+        return;
+      }
+      internals.onStreamOpened(stream);
+      new NodeUnaryCall(stream, headers, dependencies, options.messageBytesMax, take).listen();
+    });
+  }
+}
+
+/**
+ * Lets a distant client send more in a round trip. node:http2 has one window size for all streams of a connection, so the
+ * connection keeps its part of the budget as long as it lives.
+ */
+function widenWindows(session: ServerHttp2Session, uploads: UploadBudget): void {
+  session.setLocalWindowSize(connectionWindow);
+  session.ping((error, roundTripMs) => {
+    const window = uploadWindow(roundTripMs);
+    if (error !== null || window <= initialWindow || !uploads.take(window)) return;
+    session.settings({ initialWindowSize: window });
+    session.on('close', () => uploads.giveBack(window));
+  });
+}
+
+/** grpc-js can do this too, but would cut off long streams without a word. */
+function endSessionWhenOld(
+  session: ServerHttp2Session,
+  { env, endStreamsOf }: NodeHttp2Dependencies,
+  { connectionAgeMs: ageMs }: NodeHttp2Options,
+): void {
+  const ageing = endWhenOld(
+    env,
+    {
+      shutdown() {
+        // `close` follows a little later.
+        if (session.destroyed) return;
+        session.goaway(constants.NGHTTP2_NO_ERROR, windowMax, Buffer.from('max_age'));
+        session.close();
+      },
+      endStreams: () => endStreamsOf(session),
+      destroy: () => session.destroy(),
+    },
+    { ageMs, ageGraceMs },
+  );
+  session.on('close', () => ageing.cancel());
+}
+
+/** Passes what grpc-js answers through `completeStatus`. */
+function correctAnswers(
+  stream: ServerHttp2Stream,
+  request: IncomingHttpHeaders,
+  refuseUnread: RefuseUnread,
+): void {
+  const { respond, sendTrailers } = stream;
+  const complete = (answer: OutgoingHttpHeaders): OutgoingHttpHeaders =>
+    completeStatus(answer, request, stream, refuseUnread);
+  stream.respond = (headers, options) =>
+    respond.call(stream, complete(headers as OutgoingHttpHeaders), options);
+  stream.sendTrailers = (trailers) => sendTrailers.call(stream, complete(trailers));
+}
+
+function isPlain(headers: IncomingHttpHeaders): boolean {
+  if (!isPlainType(headers['content-type'] ?? '')) return false;
+  if (headers[':method'] !== 'POST') return false;
+  const encoding = headers['grpc-encoding'];
+  if (encoding !== undefined && encoding !== 'identity') return false;
+  const timeout = headers['grpc-timeout'];
+  return timeout === undefined || timeoutMsOf(timeout as string) !== undefined;
+}
+
+const noBytes = Buffer.alloc(0);
+
+/** The headers in the form that grpc-js uses. */
+const answerHeaders: OutgoingHttpHeaders = {
+  ':status': 200,
+  'content-type': 'application/grpc+proto',
+  'grpc-accept-encoding': 'identity,deflate,gzip',
+  'grpc-encoding': 'identity',
+};
+const withTrailers = { waitForTrailers: true };
+const okTrailers: OutgoingHttpHeaders = { 'grpc-status': '0', 'grpc-message': 'OK' };
+
+class NodeUnaryCall implements IncomingUnaryCall {
+  request: Buffer = noBytes;
+  readonly stream: ServerHttp2Stream;
+  readonly #headers: IncomingHttpHeaders;
+  readonly #arrivedEpochMs: number;
+  readonly #messageBytesMax: number;
+  readonly #take: TakeUnaryCall;
+  readonly #refuseUnread: RefuseUnread;
+  /** The first part of the request. Most requests arrive in one. */
+  #received: Buffer | undefined;
+  #more: Buffer[] | undefined;
+  #receivedBytes = 0;
+  #answered = false;
+  #over = false;
+  #onOver: (() => void) | undefined;
+  #shown: ShownHeaders | undefined;
+
+  constructor(
+    stream: ServerHttp2Stream,
+    headers: IncomingHttpHeaders,
+    { env, routes }: NodeHttp2Dependencies,
+    messageBytesMax: number,
+    take: TakeUnaryCall,
+  ) {
+    this.stream = stream;
+    this.#headers = headers;
+    this.#arrivedEpochMs = env.clock.wallMicros() / 1000;
+    this.#messageBytesMax = messageBytesMax;
+    this.#take = take;
+    this.#refuseUnread = routes.refuseUnread;
+  }
+
+  listen(): void {
+    const { stream } = this;
+    // `close` follows, and ends the call.
+    stream.on('error', ignore);
+    stream.on('close', () => this.#closed());
+    stream.on('data', (bytes: Buffer) => this.#receive(bytes));
+    stream.on('end', () => this.#halfClosed());
+  }
+
+  // ---- the request ----
+
+  #receive(bytes: Buffer): void {
+    if (this.#answered) return;
+    this.#receivedBytes += bytes.length;
+    if (this.#received === undefined) this.#received = bytes;
+    else {
+      this.#more ??= [this.#received];
+      this.#more.push(bytes);
+      // The prefix may arrive in pieces. It is read when it is complete.
+      if (this.#received.length < prefixBytes) this.#received = Buffer.concat(this.#more);
+    }
+    if (this.#received.length < prefixBytes) return;
+    const announced = this.#received.readUInt32BE(1);
+    if (announced > this.#messageBytesMax) {
+      this.#refuse(
+        status.RESOURCE_EXHAUSTED,
+        `Received message larger than max (${announced} vs. ${this.#messageBytesMax})`,
+      );
+    } else if (this.#receivedBytes > prefixBytes + announced) {
+      this.#refuse(status.UNIMPLEMENTED, 'Received a second request message for a unary method');
+    }
+  }
+
+  #halfClosed(): void {
+    if (this.#answered || this.cancelled) return;
+    const all = this.#more === undefined ? this.#received : Buffer.concat(this.#more);
+    this.#more = undefined;
+    this.#received = undefined;
+    if (all === undefined || all.length < prefixBytes || all.length < prefixBytes + all.readUInt32BE(1)) {
+      this.#refuse(status.UNIMPLEMENTED, 'Received no request message for a unary method');
+      return;
+    }
+    if (all[0] !== 0) {
+      this.#refuse(status.INTERNAL, 'Received a compressed message without a grpc-encoding');
+      return;
+    }
+    this.request = all.subarray(prefixBytes);
+    this.#take(this);
+  }
+
+  #refuse(code: status, details: string): void {
+    const path = this.#headers[':path'] as string;
+    this.fail(this.#refuseUnread({ path, isRetry: this.isRetry(), followsOthers: false, code, details }));
+  }
+
+  // ---- what the handler asks ----
+
+  get connection(): object {
+    return this.stream.session ?? nobody;
+  }
+
+  get shown(): ShownHeaders {
+    this.#shown ??= { authorization: this.#headers.authorization };
+    return this.#shown;
+  }
+
+  get cancelled(): boolean {
+    return this.#over || this.stream.destroyed;
+  }
+
+  headerBytes(): number {
+    const headers = this.#headers;
+    let bytes = 0;
+    for (const name in headers) {
+      if (name.charCodeAt(0) === colon || ownHeaders.has(name)) continue;
+      const values = headers[name];
+      if (Array.isArray(values)) for (const value of values) bytes += name.length + value.length;
+      else bytes += name.length + (values as string).length;
+    }
+    return bytes;
+  }
+
+  isRetry(): boolean {
+    const attempts = this.#headers[previousAttemptsHeader];
+    return attempts !== undefined && Number(attempts) > 0;
+  }
+
+  deadlineEpochMs(): number {
+    const timeout = this.#headers['grpc-timeout'] as string | undefined;
+    if (timeout === undefined) return Number.POSITIVE_INFINITY;
+    return this.#arrivedEpochMs + (timeoutMsOf(timeout) as number);
+  }
+
+  onceOver(listener: () => void): void {
+    if (this.#over) listener();
+    else this.#onOver = listener;
+  }
+
+  // ---- the answer ----
+
+  answer(message: Buffer): void {
+    if (this.#answered || this.cancelled) return;
+    this.#answered = true;
+    const { stream } = this;
+    stream.respond(answerHeaders, withTrailers);
+    stream.once('wantTrailers', sendOkTrailers);
+    stream.end(framed(message));
+  }
+
+  /** Answers with trailers only. What the client still sends is read and dropped. */
+  fail({ code, details, metadata }: StatusObject): void {
+    if (this.#answered || this.cancelled) return;
+    this.#answered = true;
+    const headers = {
+      ...answerHeaders,
+      'grpc-status': code,
+      'grpc-message': encodeURI(details),
+      ...metadata.toHttp2Headers(),
+    };
+    this.stream.respond(headers, { endStream: true });
+  }
+
+  #closed(): void {
+    this.#over = true;
+    const listener = this.#onOver;
+    this.#onOver = undefined;
+    listener?.();
+  }
+}
+
+const colon = 58;
+
+function ignore(): void {}
+
+function sendOkTrailers(this: ServerHttp2Stream): void {
+  this.sendTrailers(okTrailers);
+}

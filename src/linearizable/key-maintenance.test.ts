@@ -1,0 +1,38 @@
+import { expect, test } from 'vitest';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { unthrottled } from '../core/rate-limit/throttle.ts';
+import { KeyUpkeep } from './key-maintenance.ts';
+
+test('a record that cannot be mended now is not tried again and again', async () => {
+  const env = new FakeEnv();
+  const key = Uint8Array.of(1);
+  /** The damage that was known at each attempt. */
+  const tended: number[] = [];
+  const upkeep: KeyUpkeep = new KeyUpkeep({
+    env,
+    coordinator: {
+      tend: async (_recordKey, _replication, _begin, { damage }) => {
+        tended.push(damage);
+        // This node's own store has the record, and reports it to this node as the leader.
+        upkeep.damaged(key, 3);
+        upkeep.damaged(key, 3, { owner: 1, damage: 7 });
+      },
+      tendHere: () => expect.unreachable(),
+      keyOf: () => expect.unreachable(),
+    },
+    ...{
+      throttle: unthrottled,
+      isKept: () => true,
+      isCopying: () => false,
+      onError: () => expect.unreachable(),
+    },
+  });
+  const settled = () => new Promise((resolve) => setImmediate(resolve));
+  upkeep.damaged(key, 3);
+  await settled();
+  expect(tended).toEqual([0, 7]);
+  env.advance(1_000);
+  upkeep.damaged(key, 3);
+  await settled();
+  expect(tended).toEqual([0, 7, 0, 7]);
+});

@@ -1,0 +1,184 @@
+/** One question to all owners of a key, beginning with this node's own store. It collects answers until they are enough. */
+
+import { MalformedError } from '../core/binary.ts';
+import type { NodeId } from '../core/identity.ts';
+import { decodeAgreedRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import { hasEnough, type OwnersCall, type ReportedDamage } from '../core/linearizable/asking.ts';
+import { allOwners, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
+import type { AskedKey } from '../core/linearizable/owner-query.ts';
+import type { Leader } from '../core/linearizable/partition-promise.ts';
+import type { ShownState } from '../core/linearizable/shown-state.ts';
+import { crc32 } from '../env/crc32.ts';
+import type { Deadlines } from '../env/deadlines.ts';
+import type { Clock } from '../env/env.ts';
+import type { AskedAnswer, AskedOwner, OwnerClient } from './owner-client.ts';
+import { areSameGroups, type VotingOwners } from './voting-owners.ts';
+
+export interface OwnersQuestionParts {
+  readonly self: NodeId;
+  readonly clock: Clock;
+  readonly owners: VotingOwners;
+  readonly clientOf: (node: NodeId) => OwnerClient;
+  readonly layout: {
+    readonly version: number;
+    /** The same, or 0 while a newer map is being stored. */
+    readonly serving: number;
+    /** Resolves when this node serves by a map with this number or a greater one. */
+    reached(number: number): Promise<void>;
+  };
+  readonly questions: Deadlines<OwnersQuestion>;
+}
+
+export interface OwnersQuestionOptions {
+  readonly key: AskedKey;
+  /** The owners that are asked. The question ends when the partition gets other owners. */
+  readonly groups: OwnerGroups;
+  /** Which answers are enough: see `hasEnough`. */
+  readonly needs: Exclude<OwnersCall['kind'], 'wait'>;
+  readonly questionOf: (store: number) => AskedOwner['question'];
+  readonly deadlineMs: number;
+  /** Called when an owner refuses because it has promised this greater round. May also be called after the end. */
+  readonly onRefused: (round: number, leader: Leader | undefined, owner: number) => void;
+  readonly onDamaged: (damage: ReportedDamage) => void;
+  /**
+   * Called when this node's own store has not done what it was asked. If that is known in time, the call comes before the others
+   * are asked.
+   */
+  readonly onOwnFailure: () => void;
+}
+
+/** `undefined`: the answers were not enough, or came too late. */
+export type Shown = readonly ShownState[] | undefined;
+
+export class OwnersQuestion {
+  readonly #parts: OwnersQuestionParts;
+  readonly #options: OwnersQuestionOptions;
+  /** Arrays, because two Sets cost more than the few owners in them. An owner may be in `#reached` twice. */
+  readonly #answered: number[] = [];
+  readonly #reached: number[] = [];
+  readonly #shown: ShownState[] = [];
+  #done: ((shown: Shown) => void) | undefined;
+  /** The number of owners that may still answer, plus one until all have been asked. */
+  #open = 1;
+
+  /** `done` is called once, possibly before `start` returns. */
+  constructor(parts: OwnersQuestionParts, options: OwnersQuestionOptions, done: (shown: Shown) => void) {
+    this.#parts = parts;
+    this.#options = options;
+    this.#done = done;
+  }
+
+  /** Owners that have done what they were asked. */
+  get answers(): number {
+    return this.#answered.length;
+  }
+
+  /** Whether a majority has answered, be it that they could not do what they were asked. */
+  get hasReachedMajority(): boolean {
+    return isMajority(this.#options.groups, (store) => this.#reached.includes(store));
+  }
+
+  start(): void {
+    const { owners, self, questions } = this.#parts;
+    const { groups, deadlineMs } = this.#options;
+    questions.add(this, deadlineMs);
+    const stores = allOwners(groups);
+    for (const store of stores) if (owners.nodeOf(store) === self) this.#ask(store, self);
+    for (const store of stores) {
+      const node = owners.nodeOf(store);
+      if (node !== undefined && node !== self) this.#ask(store, node);
+    }
+    this.#closeOne();
+  }
+
+  /** The time is up. */
+  end(): void {
+    this.#end(undefined);
+  }
+
+  #ask(store: number, node: NodeId): void {
+    const { clientOf, layout, clock } = this.#parts;
+    const { key, questionOf, deadlineMs } = this.#options;
+    this.#open++;
+    const { version } = layout;
+    const timeoutMs = Math.max(1, deadlineMs - clock.monotonicMs());
+    const asked = { key, store, question: questionOf(store) };
+    clientOf(node).ask(asked, timeoutMs, (answer) => this.#hear(store, node, answer, version), version);
+  }
+
+  #hear(store: number, node: NodeId, answer: AskedAnswer, placedBy: number): void {
+    const { onRefused, onDamaged, onOwnFailure, needs } = this.#options;
+    if (answer.kind === 'done' || answer.kind === 'damaged' || answer.kind === 'busy')
+      this.#reached.push(store);
+    switch (answer.kind) {
+      case 'done':
+        this.#count(store, answer);
+        break;
+      case 'refused':
+        onRefused(answer.round, answer.leader, store);
+        break;
+      case 'damaged':
+        onDamaged({ owner: store, damage: answer.damage });
+        // The owner's vote counts all the same.
+        if (needs === 'confirm') this.#count(store, { stamp: 0, floor: 0, record: undefined });
+        break;
+      case 'wrong-layout':
+        // Under a newer map, nodes other than the owners may hold the key. One of them could bring back what the owners have
+        // forgotten.
+        if (needs === 'remove') break;
+        this.#askAgain(store, node, placedBy);
+        return;
+      case 'unanswered':
+        if (node === this.#parts.self) onOwnFailure();
+        break;
+      case 'busy':
+      case 'other-store':
+    }
+    this.#closeOne();
+  }
+
+  /**
+   * One of the two nodes has a newer map than the other. If the partition keeps its owners under that map, the question is still
+   * valid. It has the same stamp, so nothing is written twice.
+   */
+  #askAgain(store: number, node: NodeId, placedBy: number): void {
+    const { layout, owners } = this.#parts;
+    const { key, groups } = this.#options;
+    void layout.reached(placedBy + 1).then(() => {
+      if (this.#done !== undefined && areSameGroups(groups, owners.groupsOf(key))) this.#ask(store, node);
+      this.#closeOne();
+    });
+  }
+
+  #count(
+    owner: number,
+    { stamp, floor, record }: Omit<Extract<AskedAnswer, { kind: 'done' }>, 'kind'>,
+  ): void {
+    if (this.#answered.includes(owner)) return;
+    try {
+      // The sender has checked the record when it was read, but it may have been damaged on its way.
+      const decoded = record && decodeAgreedRecord(record, crc32);
+      this.#shown.push({ owner, stamp, floor, record: decoded });
+    } catch (error) {
+      if (!(error instanceof MalformedError)) throw error;
+      return;
+    }
+    this.#answered.push(owner);
+    const { needs, groups } = this.#options;
+    if (this.#done !== undefined && hasEnough(needs, groups, (store) => this.#answered.includes(store)))
+      this.#end(this.#shown);
+  }
+
+  #closeOne(): void {
+    this.#open--;
+    if (this.#open === 0) this.#end(undefined);
+  }
+
+  #end(shown: Shown): void {
+    const done = this.#done;
+    if (done === undefined) return;
+    this.#done = undefined;
+    this.#parts.questions.delete(this);
+    done(shown);
+  }
+}

@@ -1,0 +1,93 @@
+import { expect, test } from 'vitest';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { type NodeId, nodeId } from '../core/identity.ts';
+import { StoreRefill } from './store-rebuild.ts';
+
+function refilling(isEmpty: boolean) {
+  const env = new FakeEnv();
+  const copied = Promise.withResolvers<boolean>();
+  const seen = {
+    isAwaitingVote: false,
+    copies: [] as (() => boolean)[],
+    compared: [] as NodeId[],
+    errors: [] as unknown[],
+  };
+  const refill = new StoreRefill(
+    {
+      env,
+      isAwaitingVote: () => seen.isAwaitingVote,
+      copy: (isStopped) => {
+        seen.copies.push(isStopped);
+        return copied.promise;
+      },
+      uncompared: () => [nodeId('n2')],
+      compareSoon: (node) => seen.compared.push(node),
+      onError: (error) => seen.errors.push(error),
+    },
+    { isEmpty },
+  );
+  refill.start();
+  const pass = async (ms: number): Promise<void> => {
+    env.advance(ms);
+    await new Promise((resolve) => setImmediate(resolve));
+  };
+  const follow = (isAwaitingVote: boolean): void => {
+    seen.isAwaitingVote = isAwaitingVote;
+    refill.layoutChanged();
+  };
+  return { env, refill, seen, copied, pass, follow };
+}
+
+test('an empty store holds back from the map on that names it, copies once, and is compared then', async () => {
+  const { env, refill, seen, copied, pass, follow } = refilling(true);
+  await pass(5_000);
+  expect([refill.isCopying, seen.copies.length]).toEqual([false, 0]);
+  follow(true);
+  expect(refill.isCopying).toBe(true);
+  follow(true);
+  await pass(5_000);
+  expect([seen.copies.length, seen.compared]).toEqual([1, []]);
+  copied.resolve(true);
+  await pass(0);
+  expect([refill.isCopying, seen.compared]).toEqual([false, ['n2']]);
+  follow(false);
+  expect(env.timersPending).toBe(0);
+});
+
+test('a store with records is only compared, again and again until it votes', async () => {
+  const { refill, seen, pass, follow } = refilling(false);
+  follow(true);
+  await pass(2_000);
+  expect([refill.isCopying, seen.copies.length, seen.compared]).toEqual([false, 0, ['n2', 'n2']]);
+});
+
+test('a copy that fails is reported, and leaves the rest to comparisons', async () => {
+  const { refill, seen, copied, pass, follow } = refilling(true);
+  follow(true);
+  await pass(0);
+  copied.reject(new Error('a record'));
+  await pass(0);
+  expect([refill.isCopying, seen.errors, seen.compared]).toEqual([false, [new Error('a record')], ['n2']]);
+});
+
+test('a copy that is not complete is tried again, but not for ever', async () => {
+  const { refill, seen, copied, pass, follow } = refilling(true);
+  follow(true);
+  copied.resolve(false);
+  for (let turn = 0; turn < 20; turn++) await pass(500);
+  expect([refill.isCopying, seen.copies.length]).toEqual([false, 8]);
+});
+
+test('a stop ends the copying, and waits for it', async () => {
+  const { refill, seen, copied, pass, follow } = refilling(true);
+  follow(true);
+  await pass(0);
+  let hasEnded = false;
+  const stopped = refill.stop().then(() => {
+    hasEnded = true;
+  });
+  await pass(0);
+  expect([seen.copies[0]?.(), hasEnded]).toEqual([true, false]);
+  copied.resolve(false);
+  await stopped;
+});

@@ -1,0 +1,140 @@
+import { expect, test } from 'vitest';
+import type { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { heartbeatWorld, helloOf, host } from '../../../test/support/services/heartbeat-world.ts';
+import type { MemoryNetwork } from '../../env/memory-network.ts';
+import { Heartbeat } from './heartbeat.ts';
+import { HeartbeatServer } from './heartbeat-server.ts';
+import type { HeartbeatSample } from './liveness.ts';
+
+/** Three nodes: n1 asks n2, and n2 listens to n3. */
+async function probing(): Promise<{
+  readonly env: FakeEnv;
+  readonly network: MemoryNetwork;
+  readonly asking: Heartbeat;
+  readonly listening: Heartbeat;
+  readonly told: string[];
+  readonly samples: HeartbeatSample[];
+}> {
+  const { env, network, ask, answer, samples } = heartbeatWorld();
+  await answer(7503, 0, helloOf('n3'));
+  const listening = new Heartbeat(
+    { network, env, hello: () => helloOf('n2'), hybridMicros: () => 0, onAnswer: () => {} },
+    { peer: 'n3', address: { host, port: 7503 } },
+  );
+  listening.start();
+  const server = new HeartbeatServer({
+    env,
+    hello: () => helloOf('n2'),
+    isMember: () => true,
+    hybridMicros: () => env.clock.wallMicros(),
+    probe: (node, done) => node === 'n3' && listening.probe(400, done),
+  });
+  await network.listen({ host, port: 7502 }, (_channel, stream) => server.accept(stream));
+  const told: string[] = [];
+  const asking = ask(7502, {
+    onProbed: (results) => told.push(...results.map(({ nodeId, reachable }) => `${nodeId} ${reachable}`)),
+  });
+  return { env, network, asking, listening, told, samples };
+}
+
+test('a helper asks out of turn, and says yes as soon as it is answered', async () => {
+  const { env, asking, told, samples } = await probing();
+  // Nobody can be asked before the greeting.
+  expect(asking.askToProbe(['n3'])).toBe(false);
+  env.advance(1_200);
+  const before = samples.length;
+  expect(asking.askToProbe(['n3', 'n9'])).toBe(true);
+  env.advance(11);
+  expect(told).toEqual([]);
+  // There, to n3 and back, and back: 3 ms each.
+  env.advance(2);
+  // Nothing is said of n9, to whom the helper does not listen.
+  expect(told).toEqual(['n3 true']);
+  // The request itself was a sign of life from n2, but no sample.
+  expect(samples.slice(before).map(({ regular }) => regular)).toEqual([false]);
+  env.advance(10_000);
+  expect(told).toEqual(['n3 true']);
+});
+
+test('a helper that gets no answer says no in time, and asked twice it answers once', async () => {
+  const { env, network, asking, told } = await probing();
+  env.advance(1_200);
+  network.silence(7503, true);
+  asking.askToProbe(['n3']);
+  asking.askToProbe(['n3', 'n3']);
+  env.advance(400);
+  expect(told).toEqual([]);
+  env.advance(10);
+  expect(told).toEqual(['n3 false']);
+});
+
+test('a helper whose own connection is broken dials at once, and says yes when it is greeted', async () => {
+  const { env, network, asking, told } = await probing();
+  env.advance(1_200);
+  network.cut(7503);
+  env.settle();
+  asking.askToProbe(['n3']);
+  env.advance(250);
+  expect(told).toEqual(['n3 true']);
+});
+
+test('a helper answers so many at once, and no more', async () => {
+  const { env, network, ask } = heartbeatWorld();
+  let asked = 0;
+  const server = new HeartbeatServer({
+    env,
+    hello: () => helloOf('n2'),
+    isMember: () => true,
+    hybridMicros: () => 0,
+    probe: () => {
+      asked++;
+      return true;
+    },
+  });
+  await network.listen({ host, port: 7500 }, (_channel, stream) => server.accept(stream));
+  const asking = ask(7500);
+  env.advance(100);
+  asking.askToProbe(Array.from({ length: 100 }, (_, i) => `m${i}`));
+  asking.askToProbe(Array.from({ length: 100 }, (_, i) => `k${i}`));
+  env.advance(100);
+  expect(asked).toBe(16);
+});
+
+test('a helper that could not ask about a node is asked about it again', async () => {
+  const { env, network, ask } = heartbeatWorld();
+  let takes = false;
+  let asked = 0;
+  const server = new HeartbeatServer({
+    env,
+    hello: () => helloOf('n2'),
+    isMember: () => true,
+    hybridMicros: () => 0,
+    probe: (_node, done) => {
+      asked++;
+      if (takes) env.timers.after(1, () => done(true));
+      return takes;
+    },
+  });
+  await network.listen({ host, port: 7500 }, (_channel, stream) => server.accept(stream));
+  const told: string[] = [];
+  const asking = ask(7500, { onProbed: (results) => told.push(...results.map(({ nodeId }) => nodeId)) });
+  env.advance(100);
+  for (let i = 0; i < 20; i++) asking.askToProbe([`m${i}`]);
+  env.advance(100);
+  takes = true;
+  asking.askToProbe(['m0', 'm19']);
+  env.advance(100);
+  expect(asked).toBe(22);
+  expect(told).toEqual(['m0', 'm19']);
+});
+
+test('a helper that stops listening to the node says no at once', async () => {
+  const { env, network, asking, told, listening } = await probing();
+  env.advance(1_200);
+  network.silence(7503, true);
+  asking.askToProbe(['n3']);
+  env.advance(20);
+  listening.close();
+  env.advance(20);
+  expect(told).toEqual(['n3 false']);
+});

@@ -1,0 +1,73 @@
+import { expect, test } from 'vitest';
+import { livenessWorld, sample } from '../../../test/support/services/liveness-world.ts';
+
+test('what this node found out is published, and taken back', () => {
+  const { env, liveness, board, pass } = livenessWorld(['n2', 'n3']);
+  env.advance(500);
+  // Not heard yet, because this node is new: nobody is accused for that.
+  expect(board.published).toEqual([]);
+  pass(5_000, ['n2', 'n3']);
+  board.incarnations.set('n2', 7);
+  liveness.channelBroken('n2', 'data', 'reset');
+  liveness.channelBroken('n2', 'control', 'reset');
+  expect(board.published).toEqual([{ node: 'n2', state: 'suspect', incarnation: 7 }]);
+  env.advance(700);
+  expect(board.published).toEqual([{ node: 'n2', state: 'failed', incarnation: 7 }]);
+  liveness.heartbeatAnswered('n2', sample);
+  expect(board.published).toEqual([]);
+});
+
+test('whoever hears that he is accused refutes with a higher incarnation, and is more patient himself', () => {
+  const { liveness, board } = livenessWorld(['n2', 'n3']);
+  board.heard.push({ node: 'n1', by: 'n2', state: 'suspect', incarnation: 0 });
+  board.news('n1');
+  expect(board.announced).toBe(1);
+  expect(liveness.incarnation).toBe(1);
+  expect(liveness.healthScore).toBe(1);
+  // The verdict is about an older one now.
+  board.news('n1');
+  expect(board.announced).toBe(1);
+  // One that outlived a restart of this node.
+  board.heard.push({ node: 'n1', by: 'n3', state: 'failed', incarnation: 9 });
+  board.news('n1');
+  expect(board.announced).toBe(10);
+});
+
+test('a refutation counts as much as a helper that reached the peer, and no more', () => {
+  const { env, liveness, board, pass } = livenessWorld(['n2']);
+  pass(5_000, ['n2']);
+  liveness.channelBroken('n2', 'data', 'reset');
+  liveness.channelBroken('n2', 'control', 'reset');
+  board.incarnations.set('n2', 1);
+  board.news('n2');
+  env.advance(400);
+  expect(liveness.viewOf('n2')?.reason).toMatch(/but it refutes, so somebody reaches it$/);
+  env.advance(10_000);
+  expect(liveness.state('n2')).toBe('failed');
+});
+
+test('in a large cluster a node listens to some, and believes two who listen to the others', () => {
+  const members = Array.from({ length: 100 }, (_, i) => `n${i + 1}`);
+  const { env, liveness, board, changes } = livenessWorld(members.slice(1));
+  expect(liveness.watched.size).toBe(32);
+  const stranger = members.find((node) => node !== 'n1' && !liveness.watched.has(node)) as string;
+  expect(liveness.viewOf(stranger)).toMatchObject({ state: 'up', phi: 0, lastHeartbeatAgoMs: undefined });
+  const [a, b] = members.filter((node) => node !== 'n1' && node !== stranger) as [string, string];
+  board.heard.push({ node: stranger, by: a, state: 'failed', incarnation: 0 });
+  board.news(stranger);
+  expect(liveness.state(stranger)).toBe('suspect');
+  board.heard.push({ node: stranger, by: b, state: 'failed', incarnation: 0 });
+  board.news(stranger);
+  expect(liveness.state(stranger)).toBe('failed');
+  expect(changes.at(-1)?.reason).toBe(`${a}, ${b} found it failed`);
+  // Hearsay is not published as this node's own.
+  expect(board.published.some(({ node }) => node === stranger)).toBe(false);
+  // It refutes, and the old verdicts are void.
+  board.incarnations.set(stranger, 1);
+  board.news(stranger);
+  expect(liveness.state(stranger)).toBe('up');
+  // A heartbeat of somebody this node does not listen to changes nothing.
+  liveness.heartbeatAnswered(stranger, sample);
+  expect(liveness.viewOf(stranger)?.lastHeartbeatAgoMs).toBeUndefined();
+  env.advance(1_000);
+});

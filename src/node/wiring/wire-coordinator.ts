@@ -1,0 +1,57 @@
+/** The coordinator, and the replicas that it asks. Part of the composition root. */
+
+import type { Config } from '../../config/config.ts';
+import { Coordinator } from '../../coordinator/coordinator.ts';
+import type { HintedWrites } from '../../coordinator/hinted-write.ts';
+import type { LocalReplica } from '../../coordinator/local-replica.ts';
+import type { Peers } from '../../membership/peers.ts';
+import { SiblingAlarm } from '../../observe/sibling-alarm.ts';
+import type { Foundation } from '../foundation.ts';
+import { replicaClients } from '../replica-clients.ts';
+import type { ReplicaParts } from './wire-replica.ts';
+import type { Tombstones } from './wire-tombstones.ts';
+
+/** The most keys that may wait for a repair. */
+const repairsMax = 10_000;
+
+export function wireCoordinator(
+  { env, log, metrics, layout, keyHash64, background }: Foundation,
+  parts: {
+    readonly replica: ReplicaParts;
+    readonly tombstones: Tombstones;
+    readonly peers: Peers;
+    readonly hints: HintedWrites;
+    readonly local: LocalReplica;
+  },
+  config: Config,
+): Coordinator {
+  const { peers, tombstones, hints, local } = parts;
+  const { replica, records } = parts.replica;
+  const siblingAlarm = new SiblingAlarm({
+    monotonicMs: () => env.clock.monotonicMs(),
+    count: (bucket) => metrics.manySiblings(bucket).add(),
+    warn: (fields, message) => log.warn(fields, message),
+  });
+  return new Coordinator(
+    {
+      self: layout.self.id,
+      env,
+      hash64: keyHash64,
+      layout,
+      clientOf: replicaClients(layout, local, (node) => peers.link(node)),
+      replica,
+      hints,
+      health: peers,
+      observe: {
+        readRepair: (_kind, count) => metrics.readRepairs.add(count),
+        hedged: () => metrics.hedgedReads.add(),
+        sharedReads: (count) => metrics.sharedReads.add(count),
+        manySiblings: ({ name, siblingsMax }, recordKey, siblings) =>
+          siblingAlarm.noticed(name, recordKey, siblings, siblingsMax),
+      },
+      repairThrottle: background.throttle('urgent'),
+      giveUpDamaged: (recordKey) => tombstones.giveUpDamaged(records.place(recordKey)),
+    },
+    { ...config.reads, repairsMax },
+  );
+}

@@ -1,0 +1,134 @@
+import { expect, test } from 'vitest';
+import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { keep, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
+import { parseConfig } from '../../config/parse-config.ts';
+import { type NodeId, nodeId } from '../../core/identity.ts';
+import type { Arrangement, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { partitionOf, tokenOf } from '../../core/layout/token.ts';
+import type { CallBody, CallOutcome } from '../../peer-link/peer-calls.ts';
+import type { HintReplay } from '../../repair/hints/hint-replay.ts';
+import { layFoundation } from '../foundation.ts';
+import { awaitHints, replayHints } from './wire-hints.ts';
+
+const { config } = parseConfig({
+  flags: [
+    { path: 'node', value: 'n1', name: 'node' },
+    {
+      path: 'members',
+      value: ['n1', 'n2', 'n3', 'n4'].map((id, at) => ({ id, host: `127.0.0.${at + 1}`, zone: id })),
+      name: 'members',
+    },
+    { path: 'cluster.partitions', value: '64', name: 'partitions' },
+  ],
+  environment: {},
+});
+
+/** A node without hints, and a record to keep as one. */
+async function openWithRecord() {
+  const store = await openStore();
+  const { record, bytes } = written(await store.write('k', 'v'));
+  for (const target of [...store.hints.targets().keys()]) await store.hints.remove(target, keyOf('k'), bytes);
+  return { store, record };
+}
+
+test('a change waits for hints of keys whose owners change, and a node that leaves for all', async () => {
+  const foundation = await layFoundation(config, {});
+  const { layout } = foundation;
+  const { store, record } = await openWithRecord();
+  const { hints } = store;
+  const replay = { refusedMs: () => 0 } as unknown as HintReplay;
+  const handover = awaitHints(foundation, { hints, replay });
+  const waitsFor = () => handover.waitsFor(() => false);
+
+  const all = layout.map.present;
+  const without = (left: string): Arrangement => ({
+    ...all,
+    members: all.members.filter(({ id }) => id !== left),
+  });
+  const adopt = (present: Arrangement, change: ClusterMap['change']): void =>
+    layout.adopt({ ...layout.map, number: layout.version + 1, present, change });
+  const target = nodeId('n2');
+
+  adopt(all, { step: 'copy', other: without('n4') });
+  const changed = new Set(layout.changedPartitions(3).map(({ partition }) => partition));
+  const names = Array.from({ length: 64 }, (_, number) => `k${number}`);
+  const isChanged = (name: string): boolean =>
+    changed.has(partitionOf(tokenOf(layout.hash64, keyOf(name)), layout.partitions));
+  const [moves, stays] = [names.find(isChanged), names.find((name) => !isChanged(name))] as [string, string];
+  await keep(store, stays, record, { counted: true, target });
+  expect(await waitsFor()).toBeUndefined();
+  await keep(store, moves, record, { counted: true, target });
+  adopt(all, { step: 'copy', other: without('n4') });
+  expect(await waitsFor()).toBe(target);
+  adopt(all, { step: 'both', other: without('n4') });
+  expect(await waitsFor()).toBe(target);
+  adopt(without('n4'), { step: 'tidy', other: all });
+  expect(await waitsFor()).toBeUndefined();
+  // This node itself leaves.
+  adopt(without('n1'), { step: 'tidy', other: all });
+  expect(await waitsFor()).toBe(target);
+});
+
+const lost = nodeId('n2');
+
+/** A node that keeps a hint for n2, which is down, of a key that this node does not own. */
+async function startWithLost() {
+  const env = new FakeEnv();
+  const foundation = await layFoundation(config, { env });
+  const { layout } = foundation;
+  const { store, record } = await openWithRecord();
+  const name = Array.from({ length: 64 }, (_, number) => `k${number}`).find((each) => {
+    const homes = layout.homesOf(keyOf(each));
+    return homes?.includes(lost) && !homes.includes(layout.self.id);
+  }) as string;
+  await keep(store, name, record, { counted: true, target: lost });
+  const given: string[] = [];
+  const background = (node: NodeId) => ({
+    call: (body: CallBody, _: number, done: (outcome: CallOutcome) => void) => {
+      given.push(`${body.$case} ${node}`);
+      done({ kind: 'reply', reply: { $case: 'merged', value: { changed: true, synced: true } } });
+    },
+  });
+  const peers = { isUp: (node: NodeId) => node !== lost, storedMarkOf: () => 5, background };
+  const parts = { hints: store.hints, peers, local: {}, coordinator: {} };
+  const replay = replayHints(foundation, parts as unknown as Parameters<typeof replayHints>[1], config);
+  replay.start();
+  const look = async (): Promise<void> => {
+    env.advance(500);
+    for (let turn = 0; turn < 20; turn++) await new Promise(setImmediate);
+  };
+  return { foundation, given, look, store, name, replay };
+}
+
+test('what was kept for a member that was declared lost goes to the other owners', async () => {
+  const { foundation, given, look, store, name, replay } = await startWithLost();
+  const { layout } = foundation;
+  const { present } = layout.map;
+  await look();
+  expect(given.filter((call) => call.endsWith(lost))).toEqual([]);
+  given.length = 0;
+  const change = { step: 'tidy', other: present, without: [lost] } as const;
+  layout.adopt({ ...layout.map, number: 2, change });
+  await look();
+  // It stays an owner, and the next change replaces it.
+  expect(given).toEqual([]);
+  layout.adopt({ ...layout.map, number: 3, change: { ...change, step: 'copy' } });
+  await look();
+  expect([given.sort(), store.hints.get(lost, keyOf(name))]).toEqual([['merge n3', 'merge n4'], undefined]);
+  await replay.stop();
+});
+
+test('what was kept for a lost member reaches the next owner, too', async () => {
+  const { foundation, given, look, store, name, replay } = await startWithLost();
+  const { layout } = foundation;
+  const { present } = layout.map;
+  const members = present.members.map((member) =>
+    member.id === lost ? { ...member, id: nodeId('n5'), ringName: lost } : member,
+  );
+  const change = { step: 'copy', other: { ...present, members }, without: [lost] } as const;
+  layout.adopt({ ...layout.map, number: 2, change });
+  await look();
+  expect(given.sort()).toEqual(['merge n3', 'merge n4', 'merge n5']);
+  expect(store.hints.get(lost, keyOf(name))).toBeUndefined();
+  await replay.stop();
+});

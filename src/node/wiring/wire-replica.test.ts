@@ -1,0 +1,62 @@
+import { crc32 } from 'node:zlib';
+import { expect, test } from 'vitest';
+import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
+import { keyOf, openStore as openHints, written } from '../../../test/support/services/hinting-node.ts';
+import { parseConfig } from '../../config/parse-config.ts';
+import { encodeRecord } from '../../core/causality/record-codec.ts';
+import { WrongLayoutError } from '../../core/layout/wrong-layout.ts';
+import { layFoundation } from '../foundation.ts';
+import { openStore } from '../open-store.ts';
+import { wireReplica } from './wire-replica.ts';
+
+const { config } = parseConfig({
+  flags: [
+    { path: 'node', value: 'n1', name: 'node' },
+    { path: 'members', value: [{ id: 'n1', host: '127.0.0.1' }], name: 'members' },
+    { path: 'cluster.partitions', value: '64', name: 'partitions' },
+    { path: 'storage.engine', value: 'memory', name: 'engine' },
+  ],
+  environment: {},
+});
+
+test('a record that waits while the cluster map changes is refused', async () => {
+  const foundation = await layFoundation(config, {});
+  const store = await openStore(foundation, config, {});
+  const { records } = await wireReplica(foundation, store, config);
+  const { record } = written(await (await openHints()).write('k', 'v'));
+  const { epochs } = store.identity;
+  while (epochs.epochsLeft > 0) epochs.nextEpoch();
+  const how = { sync: true, restoreDamaged: false, placedBy: 1 };
+  const merged = records.merge(keyOf('k'), encodeRecord(record, crc32), how);
+  foundation.layout.holdCalls(2);
+  await expect(merged).rejects.toThrow(WrongLayoutError);
+  await store.close();
+});
+
+test('a damaged record is given up when it was found lost twice, and not because an earlier one of its key was', async () => {
+  const foundation = await layFoundation(config, {});
+  const engine = new ControlledEngine();
+  const store = await openStore(foundation, config, { openEngine: async () => engine });
+  const { records, judged } = await wireReplica(foundation, store, config);
+  const { record } = written(await (await openHints()).write('k', 'v'));
+  const place = records.place(keyOf('k'));
+  const how = { sync: true, restoreDamaged: true, placedBy: 1 };
+  const write = () => records.merge(place.recordKey, encodeRecord(record, crc32), how);
+  const rot = () =>
+    engine.replace({ from: Uint8Array.of(1), to: Uint8Array.of(2) }, () => Buffer.from('rot'));
+  const { running } = store.identity;
+  const findLostAfterGrace = async () => {
+    running.atLeast(running.now() + config.tombstones.graceMs);
+    await judged.lostRecords.lost(place);
+    await store.flush();
+    return records.readStored(place.recordKey).kind;
+  };
+  await write();
+  await rot();
+  expect(await findLostAfterGrace()).toBe('damaged');
+  await write();
+  await rot();
+  expect(await findLostAfterGrace()).toBe('damaged');
+  expect(await findLostAfterGrace()).toBe('absent');
+  await store.close();
+});

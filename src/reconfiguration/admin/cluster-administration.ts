@@ -1,0 +1,335 @@
+/** Carries out `Administration` on one member. */
+
+import type { AccessPolicy } from '../../core/access/access-policy.ts';
+import type { AccessChange } from '../../core/access/change-access.ts';
+import { mapWithAccess } from '../../core/access/map-with-access.ts';
+import { quorumOf } from '../../core/coordinator/consistency-level.ts';
+import type { NodeId } from '../../core/identity.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import {
+  addBucket,
+  advanceRevisions,
+  type BucketChange,
+  type BucketSettings,
+  changeBucket,
+  deleteBucket,
+} from '../../core/cluster-map/change-bucket.ts';
+import { type ChangeRequest, planChange } from '../../core/cluster-map/change-plan.ts';
+import { abortChange, beginChange, type MapDraft, nextStepOf } from '../../core/cluster-map/change-steps.ts';
+import { type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { formatOfMap } from '../../core/cluster-map/map-format.ts';
+import { clusterRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
+import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
+import type { ChangeProgress, Hello } from '../../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import { newestFormatOf } from '../../peer-link/compatibility.ts';
+import {
+  type Administration,
+  type ChangePlan,
+  type ChangeWish,
+  type ClusterStatus,
+  type DecidedMap,
+  type MemberStatus,
+  type RecoveredCluster,
+  type RecoveryWish,
+  type Refusal,
+  refused,
+} from './administration.ts';
+import { recoverCluster } from './cluster-recovery.ts';
+import type { MemberReports } from '../member-reports.ts';
+import type { NextMap } from '../cluster-map/next-map.ts';
+import type { ChangeObserver } from './observed-change.ts';
+import type { PlannedChanges } from './planned-changes.ts';
+
+export interface AdministrationDependencies {
+  /** Of this node's store. All members have the same format. */
+  readonly identity: { readonly format: number; readonly replicaId: number };
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'locatedMap' | 'hash64'>;
+  readonly wallMicros: () => number;
+  /** The highest ballot that this node has promised for linearizable keys. */
+  readonly highestRound: () => number;
+  readonly next: NextMap;
+  readonly reports: MemberReports;
+  readonly observer: ChangeObserver;
+  readonly plans: PlannedChanges;
+  /** Nodes that wait to be added, with their own descriptions. */
+  readonly waiting: () => readonly MapMember[];
+  /** The greeting of another member's present process. `undefined`: it is not up. */
+  readonly greetingOf: (node: NodeId) => Hello | undefined;
+  /** Whether a member answers now, on a new connection if there is none. */
+  readonly answers: (node: NodeId) => Promise<boolean>;
+  /** The replica id of the last known store of a member, even if the member is down. */
+  readonly lastStoreOf: (node: NodeId) => number | undefined;
+}
+
+/** Others may change the map meanwhile. Then a change of a bucket or of permissions is made again from the newer map. */
+const attemptsMax = 5;
+
+export class ClusterAdministration implements Administration {
+  readonly #deps: AdministrationDependencies;
+
+  constructor(dependencies: AdministrationDependencies) {
+    this.#deps = dependencies;
+  }
+
+  async plan(wish: ChangeWish): Promise<ChangePlan | Refusal> {
+    const { layout, plans } = this.#deps;
+    const { map } = layout;
+    const request = this.#requestOf(wish);
+    if ('kind' in request) return request;
+    const planned = planChange(layout.locatedMap, request, layout.hash64);
+    if (planned.kind === 'refused') return planned;
+    const { id } = plans.add(map, request);
+    const notes = [...planned.notes, ...this.#awayNotes(wish)];
+    return { kind: 'planned', id, mapNumber: map.number, moves: planned.moves, notes };
+  }
+
+  /** Notes about unreachable nodes that leave. They have to hand over what they hold, so the change waits for them. */
+  #awayNotes({ remove = [], replace = [], lost = [] }: ChangeWish): readonly string[] {
+    const { layout, greetingOf } = this.#deps;
+    const leaving = [...remove, ...replace.map(([node]) => node)];
+    return leaving
+      .filter((node) => node !== layout.self.id && !lost.includes(node) && greetingOf(node) === undefined)
+      .map(
+        (node) =>
+          `${node} does not answer, and the change will wait for it: if it never comes back, add --lost ${node}`,
+      );
+  }
+
+  async apply(planId: string): Promise<DecidedMap | Refusal> {
+    const { layout, plans } = this.#deps;
+    const { map } = layout;
+    const plan = plans.find(planId, map);
+    if (plan === undefined) {
+      return refused(
+        'request',
+        `no plan ${planId} is known here: a new plan reaches the other nodes after some seconds. Try again, or plan anew`,
+      );
+    }
+    if (plan.mapNumber !== map.number) {
+      const reason =
+        `plan ${planId} was applied already, or another change came first: it was made for map ${plan.mapNumber}, and the cluster has map ${map.number}. ` +
+        'Check "kindred cluster status", and plan again only if the change is still needed';
+      return refused('state', reason);
+    }
+    const planned = planChange(layout.locatedMap, plan.request, layout.hash64);
+    if (planned.kind === 'refused') return planned;
+    const { lost = [] } = plan.request;
+    // What a node has copied for an earlier plan is out of date when the node joins again.
+    const staying = new Set([...map.present.members, ...planned.next.members].map(({ id }) => id));
+    const dropped = membersOf(map).filter(({ id }) => !staying.has(id));
+    const stores = this.#storesOf([...lost, ...dropped.map(({ id }) => id)]);
+    return this.#decide(beginChange(map, planned.next, { nodes: lost, stores }));
+  }
+
+  async abort({ lost = [] }: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Refusal> {
+    const { map } = this.#deps.layout;
+    const { change } = map;
+    if (change === undefined) return refused('state', 'no change is under way');
+    if (change.step === 'tidy' && lost.length === 0) {
+      const reason =
+        'the owners have changed already, or the change is being taken back: wait for its end, and plan what is still to change';
+      return refused('state', reason);
+    }
+    const members = membersOf(map);
+    for (const node of lost) {
+      if (!members.some(({ id }) => id === node)) return refused('request', `${node} is no member`);
+    }
+    // A member that stays may come back with its data.
+    const leaving = lost.filter((node) => map.present.members.every(({ id }) => id !== node));
+    const stores = this.#storesOf(leaving);
+    return this.#alive(lost) ?? this.#decide(abortChange(map, { nodes: lost, stores }));
+  }
+
+  recover(wish: RecoveryWish): Promise<RecoveredCluster | Refusal> {
+    const storesOf = (nodes: readonly NodeId[]): readonly number[] => this.#storesOf(nodes);
+    return recoverCluster({ ...this.#deps, store: this.#deps.identity.replicaId, storesOf }, wish);
+  }
+
+  async status(): Promise<ClusterStatus> {
+    const { layout, reports, observer, waiting } = this.#deps;
+    const map = layout.locatedMap;
+    const answers = await reports.ask(map);
+    const present = new Set(map.present.members.map(({ id }) => id));
+    const other = new Set((map.change?.other ?? map.present).members.map(({ id }) => id));
+    const isFormer = map.change?.step === 'tidy';
+    const roleOf = (id: NodeId): MemberStatus['role'] => {
+      if (present.has(id) && other.has(id)) return 'member';
+      return present.has(id) === isFormer ? 'coming' : 'leaving';
+    };
+    // A member that has not taken the map yet reports about the change before.
+    const progressOf = (id: NodeId): ChangeProgress | undefined => {
+      const answer = answers.get(id);
+      return answer !== undefined && answer.number >= map.number ? answer : undefined;
+    };
+    const step = map.change && nextStepOf(map, { reports: answers, awayMs: reports.awayMs });
+    return {
+      map,
+      members: membersOf(map).map((member) => ({
+        member,
+        role: roleOf(member.id),
+        isDecider: map.deciders.some(({ node }) => node === member.id),
+        progress: progressOf(member.id),
+      })),
+      waiting: waiting(),
+      waitsFor: step?.kind === 'wait' ? step.for : [],
+      change: observer.last,
+    };
+  }
+
+  createBucket(bucket: Bucket): Promise<DecidedMap | Refusal> {
+    return this.#changeMap((map) => addBucket(map, bucket));
+  }
+
+  updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Refusal> {
+    return this.#changeMap((map) => changeBucket(map, name, settings));
+  }
+
+  deleteBucket(name: string): Promise<DecidedMap | Refusal> {
+    return this.#changeMap((map) => deleteBucket(map, name, this.recentRevision(), this.#deps.wallMicros()));
+  }
+
+  recentRevision(): number {
+    const { layout, highestRound } = this.#deps;
+    return revisionFloor(Math.max(layout.map.roundsFrom ?? 0, highestRound()));
+  }
+
+  advanceRevisions(revision: number): Promise<DecidedMap | Refusal> {
+    const nowMicros = this.#deps.wallMicros();
+    return this.#changeMap((map) => advanceRevisions(map, revision, nowMicros));
+  }
+
+  changeAccess(
+    changes: readonly AccessChange[],
+    keepsAdministering: (policy: AccessPolicy) => boolean,
+    ifMapNumber?: number,
+  ): Promise<DecidedMap | Refusal> {
+    return this.#changeMap((map) => mapWithAccess(map, changes, keepsAdministering, ifMapNumber));
+  }
+
+  async #changeMap(change: (map: ClusterMap) => BucketChange): Promise<DecidedMap | Refusal> {
+    let outcome: DecidedMap | Refusal | undefined;
+    /** An attempt that may have been decided after all. */
+    let open: Refusal | undefined;
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      const { map } = this.#deps.layout;
+      const changed = change(map);
+      // The refusal may be about what that attempt has done: "there is such a bucket already".
+      if (changed.kind === 'refused') return open ?? changed;
+      if (changed.kind === 'unchanged') return { kind: 'decided', map };
+      outcome = await this.#decide(changed.map);
+      if (outcome.kind === 'refused' && outcome.mayFollow === true) open = outcome;
+      // Another map was decided instead.
+      if (outcome.kind === 'decided' || this.#deps.layout.map === map) return outcome;
+    }
+    return outcome ?? refused('unreachable', 'other changes came first: try again');
+  }
+
+  async #decide(draft: MapDraft): Promise<DecidedMap | Refusal> {
+    const refusal = this.#membersProblem(draft);
+    if (refusal !== undefined) return refusal;
+    const outcome = await this.#deps.next.decide(draft);
+    if (outcome.kind === 'undecided') {
+      const { mayFollow, reason } = outcome;
+      const then = mayFollow
+        ? 'It may still happen: look at the status before you try again'
+        : 'Nothing has changed: try again';
+      const { layout, identity, greetingOf } = this.#deps;
+      const recovery = clusterRecoveryAdvice(layout.map, (node) =>
+        node === layout.self.id ? identity.replicaId : greetingOf(node)?.replicaId,
+      );
+      const refusal = refused(
+        'unreachable',
+        `the change was not decided, because ${reason}. ${recovery ?? then}`,
+      );
+      return mayFollow ? { ...refusal, mayFollow } : refusal;
+    }
+    if (outcome.isOwn) return { kind: 'decided', map: outcome.map };
+    return refused('state', 'another change was decided first: look at the status, and plan again');
+  }
+
+  /** A member with an earlier release would continue to serve by its configuration file. */
+  #membersProblem(draft: MapDraft): Refusal | undefined {
+    const { change } = draft;
+    const { layout, greetingOf, identity } = this.#deps;
+    const { map, self } = layout;
+    const members = membersOf(map).map(({ id }) => id);
+    if (!members.includes(self.id))
+      return refused('state', `${self.id} is no member any more: ask another node`);
+    const needed = members.filter((id) => id !== self.id && !change?.without?.includes(id));
+    for (const id of needed) {
+      const greeting = greetingOf(id);
+      const format = formatOfMap(draft);
+      if (greeting !== undefined && newestFormatOf(greeting) < format) {
+        const what = format === 2 ? 'cluster maps' : 'such changes';
+        const reason = `${id} runs ${greeting.softwareVersion}, which does not know ${what}: upgrade it first`;
+        return refused('state', reason);
+      }
+      // It may run a release that could not come back afterwards.
+      if (greeting === undefined && (map.number === 1 || format > identity.format)) {
+        const reason = `${id} is not up, and the first change of this kind needs every member: start it, or replace it as a lost one`;
+        return refused('state', reason);
+      }
+    }
+    if (map.number > 1 || needed.length + 1 >= quorumOf(members.length)) return undefined;
+    return refused(
+      'state',
+      `the first change needs more than half of the ${members.length} members: start the others`,
+    );
+  }
+
+  /** The request, completed with what the new nodes say about themselves. */
+  #requestOf({ add = [], replace = [], ...rest }: ChangeWish): ChangeRequest | Refusal {
+    const waiting = new Map(this.#deps.waiting().map((node) => [node.id, memberOf(node)]));
+    const missing = [...add, ...replace.map(([, by]) => by)].find((node) => !waiting.has(node));
+    if (missing !== undefined) {
+      const members = membersOf(this.#deps.layout.map);
+      const isMember = members.some(({ id }) => id === missing);
+      const done = replace.find(([old, by]) => by === missing && !members.some(({ id }) => id === old));
+      if (isMember && done !== undefined)
+        return refused('request', `${missing} has replaced ${done[0]} already: there is nothing to do`);
+      const reason = isMember
+        ? `${missing} is a member already: start the new node under another id`
+        : `${missing} does not wait to be added${whoWaits([...waiting.keys()])}: start it with --join and the address of a member`;
+      return refused('request', reason);
+    }
+    const find = (node: NodeId): MapMember => waiting.get(node) as MapMember;
+    return (
+      this.#alive(rest.lost ?? []) ?? {
+        ...rest,
+        ...(add.length > 0 && { add: add.map(find) }),
+        ...(replace.length > 0 && { replace: replace.map(([member, by]) => [member, find(by)] as const) }),
+      }
+    );
+  }
+
+  /** Why one of these nodes is not lost. */
+  #alive(lost: readonly NodeId[]): Refusal | undefined {
+    const { layout, greetingOf } = this.#deps;
+    const alive = lost.find((node) => node === layout.self.id || greetingOf(node) !== undefined);
+    if (alive === undefined) return undefined;
+    return refused(
+      'state',
+      `${alive} is up, so it is not lost. Is the name right? A node that is up hands over what it holds: leave out --lost`,
+    );
+  }
+
+  #storesOf(nodes: readonly NodeId[]): readonly number[] {
+    const { layout, lastStoreOf } = this.#deps;
+    const decider = (node: NodeId): number | undefined =>
+      layout.map.deciders.find((one) => one.node === node)?.store;
+    return nodes.flatMap((node) => lastStoreOf(node) ?? decider(node) ?? []);
+  }
+}
+
+/**
+ * The map's entry for a node that waits. Everything else that the node reports, such as its free disk space, would change the
+ * plan's id.
+ */
+function memberOf({ id, host, clientPort, peerPort, httpPort, zone, weight }: MapMember): MapMember {
+  return { id, host, clientPort, peerPort, httpPort, zone, weight };
+}
+
+function whoWaits(nodes: readonly NodeId[]): string {
+  return nodes.length === 0 ? '' : ` (${nodes.join(', ')} ${nodes.length === 1 ? 'does' : 'do'})`;
+}

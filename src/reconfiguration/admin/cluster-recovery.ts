@@ -1,0 +1,167 @@
+/**
+ * Recovers the cluster after most of its deciders were lost for good: see `Administration.recover`. It has the survivors agree on
+ * a map that names new deciders (core/layout/recovered-map.ts).
+ */
+
+import { electorateOf } from '../../core/cluster-map/paxos/voters.ts';
+import type { NodeId } from '../../core/identity.ts';
+import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { copiesLeft } from '../../core/cluster-map/copies-left.ts';
+import { recoveredMap } from '../../core/cluster-map/recovered-map.ts';
+import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import { newestFormatOf } from '../../peer-link/compatibility.ts';
+import { type RecoveredCluster, type RecoveryWish, type Refusal, refused } from './administration.ts';
+import type { NextMap } from '../cluster-map/next-map.ts';
+
+export interface RecoveryDependencies {
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'hash64'>;
+  readonly next: Pick<NextMap, 'decide' | 'tell'>;
+  /** The greeting of another member's present process. `undefined`: it is not up. */
+  readonly greetingOf: (node: NodeId) => Hello | undefined;
+  /** Whether a member answers now, on a new connection if there is none. */
+  readonly answers: (node: NodeId) => Promise<boolean>;
+  /** The replica id of this node's store. */
+  readonly store: number;
+  /** The replica ids of the known stores of these members. */
+  readonly storesOf: (nodes: readonly NodeId[]) => readonly number[];
+}
+
+/** A release that knows this storage format can vote on such a map. */
+const knownSinceFormat = 4;
+
+export async function recoverCluster(
+  deps: RecoveryDependencies,
+  { lost = [], confirm }: RecoveryWish,
+): Promise<RecoveredCluster | Refusal> {
+  const { layout, next, storesOf } = deps;
+  const { clusterId } = layout.map;
+  if (confirm !== clusterId)
+    return refused('request', `this is the cluster ${clusterId}: if you mean it, add --confirm ${clusterId}`);
+  const problem = await levelSurvivors(deps, lost);
+  if (problem !== undefined) return problem;
+  const forgetful = forgetfulVoters(deps, layout.map, lost);
+  const draft = recoveredMap(layout.map, { nodes: lost, stores: storesOf(lost), forgetful });
+  const outcome = await next.decide(draft, lost);
+  // An earlier attempt, or that of another operator, may have succeeded instead.
+  const map = outcome.kind === 'decided' ? outcome.map : layout.map;
+  if (map.number === draft.number && map.lost.join() === draft.lost.join())
+    return { kind: 'recovered', map, left: copiesLeft(map, lost, layout.hash64) };
+  if (outcome.kind === 'decided')
+    return refused('state', 'another change was decided first: look at the status');
+  const then = outcome.mayFollow ? 'It may still happen' : 'Nothing has changed';
+  return refused(
+    'unreachable',
+    `the cluster was not recovered, because ${outcome.reason}. ${then}: try again`,
+  );
+}
+
+/** Brings all members that are not lost to the newest map that any of them knows. Resolves with what prevents a recovery. */
+async function levelSurvivors(
+  deps: RecoveryDependencies,
+  lost: readonly NodeId[],
+): Promise<Refusal | undefined> {
+  const { layout, next } = deps;
+  for (;;) {
+    const { map } = layout;
+    const problem = lostProblem(deps, map, lost);
+    if (problem !== undefined) return problem;
+    // If most owners of some linearizable keys have forgotten them, an operator has to accept that.
+    const isForgotten = forgetfulVoters(deps, map, lost).length > 1;
+    if (canDecide(deps, map, lost) && !isForgotten) return refused('state', adviceFor(lost));
+    const missing = survivorsProblem(deps, map, lost);
+    if (missing !== undefined) return missing;
+    // A recovery cannot be taken back, and this node may only have lost its connections a moment ago.
+    const answering = await Promise.all(lost.map(deps.answers));
+    const alive = lost.find((_, at) => answering[at]);
+    if (alive !== undefined) return notLost(alive);
+    const survivors = membersOf(map)
+      .map(({ id }) => id)
+      .filter((id) => !lost.includes(id));
+    const level = [layout.self.id, ...(await next.tell(map, survivors))];
+    // One of them knew a newer map, which may have other members.
+    if (layout.map !== map) continue;
+    const behind = survivors.find((id) => !level.includes(id));
+    if (behind === undefined) return undefined;
+    return refused('unreachable', `${behind} does not answer at this moment: try again`);
+  }
+}
+
+/** Why these members are not lost, as far as this node knows. */
+function lostProblem(
+  { layout: { self }, greetingOf }: RecoveryDependencies,
+  map: ClusterMap,
+  lost: readonly NodeId[],
+): Refusal | undefined {
+  const members = membersOf(map).map(({ id }) => id);
+  if (!members.includes(self.id))
+    return refused('state', `${self.id} is no member any more: ask another node`);
+  const stranger = lost.find((id) => !members.includes(id));
+  if (stranger !== undefined)
+    return refused('request', `${stranger} is no member: members are ${members.join(', ')}`);
+  if (lost.includes(self.id))
+    return refused('request', `${self.id} is the node that you ask, so it is not lost: name only the others`);
+  const alive = lost.find((id) => greetingOf(id) !== undefined);
+  return alive && notLost(alive);
+}
+
+function notLost(node: NodeId): Refusal {
+  return refused('state', `${node} is up, so it is not lost: leave it out, or stop it first`);
+}
+
+/** Why one of the others cannot vote. */
+function survivorsProblem(
+  { layout: { self }, greetingOf }: RecoveryDependencies,
+  map: ClusterMap,
+  lost: readonly NodeId[],
+): Refusal | undefined {
+  for (const { id } of membersOf(map)) {
+    if (id === self.id || lost.includes(id)) continue;
+    const greeting = greetingOf(id);
+    if (greeting === undefined)
+      return refused('state', `${id} cannot be reached: start it, or name it with --lost as well`);
+    if (newestFormatOf(greeting) < knownSinceFormat) {
+      const { softwareVersion } = greeting;
+      return refused(
+        'state',
+        `${id} runs ${softwareVersion}, which cannot recover a cluster: upgrade it first`,
+      );
+    }
+  }
+  return undefined;
+}
+
+/** Whether enough deciders are up with the stores that they had. */
+function canDecide(
+  { layout: { self }, store: own, greetingOf }: RecoveryDependencies,
+  map: ClusterMap,
+  lost: readonly NodeId[],
+): boolean {
+  const { voters, needed } = electorateOf(map, lost);
+  const able = voters.filter(({ node, store }) => {
+    const present = node === self.id ? own : greetingOf(node)?.replicaId;
+    return present !== undefined && (store ?? present) === present;
+  });
+  return able.length >= needed;
+}
+
+/** Survivors whose present stores are not those that vote for them on linearizable keys. */
+function forgetfulVoters(
+  { layout: { self }, store: own, greetingOf }: RecoveryDependencies,
+  { voters = [] }: ClusterMap,
+  lost: readonly NodeId[],
+): readonly NodeId[] {
+  return voters
+    .filter(({ node, store, isGivenUp }) => {
+      const present = node === self.id ? own : greetingOf(node)?.replicaId;
+      return !lost.includes(node) && isGivenUp !== true && present !== undefined && present !== store;
+    })
+    .map(({ node }) => node);
+}
+
+function adviceFor(lost: readonly NodeId[]): string {
+  const why = 'enough members are up to agree on changes, so there is nothing to recover';
+  if (lost.length === 0) return why;
+  const replaced = lost.map((id) => `--replace ${id}=<new node>`).join(' ');
+  return `${why}. To replace what is lost: kindred cluster plan ${replaced} --lost ${lost.join()}`;
+}

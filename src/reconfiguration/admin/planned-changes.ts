@@ -1,0 +1,74 @@
+/**
+ * Plans that may be applied. A plan has a short id that depends only on its content and on the map for which it was made. Members
+ * tell each other their newest plans, so an operator can apply a plan on another member than the one that made it.
+ */
+
+import type { ChangeRequest } from '../../core/cluster-map/change-plan.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import type { Hash64 } from '../../core/layout/token.ts';
+
+/** Shares plans between members by gossip. */
+export interface PlanBoard {
+  publish(plan: string): void;
+  /** The newest plan of each member that has published one. */
+  plans(): readonly string[];
+}
+
+export interface KnownPlan {
+  readonly id: string;
+  readonly mapNumber: number;
+  readonly request: ChangeRequest;
+}
+
+/** An operator compares a few plans, not hundreds. */
+const plansMax = 32;
+/** The maximum size of an entry of gossip, in UTF-8. Only this member knows a larger plan. */
+const publishedBytesMax = 4_000;
+
+export class PlannedChanges {
+  readonly #hash64: Hash64;
+  readonly #board: PlanBoard;
+  readonly #own = new Map<string, KnownPlan>();
+
+  constructor(hash64: Hash64, board: PlanBoard) {
+    this.#hash64 = hash64;
+    this.#board = board;
+  }
+
+  add(map: Pick<ClusterMap, 'number' | 'clusterId'>, request: ChangeRequest): KnownPlan {
+    const plan = { id: this.#idOf(map, request), mapNumber: map.number, request };
+    this.#own.delete(plan.id);
+    this.#own.set(plan.id, plan);
+    const [oldest] = this.#own.keys();
+    if (this.#own.size > plansMax && oldest !== undefined) this.#own.delete(oldest);
+    const text = JSON.stringify(plan);
+    if (new TextEncoder().encode(text).length <= publishedBytesMax) this.#board.publish(text);
+    return plan;
+  }
+
+  find(id: string, { clusterId }: Pick<ClusterMap, 'clusterId'>): KnownPlan | undefined {
+    const own = this.#own.get(id);
+    if (own !== undefined) return own;
+    for (const text of this.#board.plans()) {
+      const plan = parse(text);
+      if (plan?.id !== id) continue;
+      // Whatever a member publishes, an id stands for one content only.
+      if (this.#idOf({ number: plan.mapNumber, clusterId }, plan.request) === id) return plan;
+    }
+    return undefined;
+  }
+
+  #idOf({ number, clusterId }: Pick<ClusterMap, 'number' | 'clusterId'>, request: ChangeRequest): string {
+    const { high } = this.#hash64(new TextEncoder().encode(JSON.stringify([clusterId, number, request])));
+    return (high >>> 8).toString(16).padStart(6, '0');
+  }
+}
+
+function parse(text: string): KnownPlan | undefined {
+  try {
+    const plan = JSON.parse(text) as KnownPlan;
+    return typeof plan?.id === 'string' && typeof plan.request === 'object' ? plan : undefined;
+  } catch {
+    return undefined;
+  }
+}

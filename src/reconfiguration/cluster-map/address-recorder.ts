@@ -1,0 +1,47 @@
+/**
+ * Records new addresses of members in the cluster map. Nodes find each other without it (membership/peer-locator.ts). But nodes
+ * that join later and nodes of release 0.2.0 take addresses only from the map.
+ */
+
+import type { NodeId } from '../../core/identity.ts';
+import { followedBy } from '../../core/cluster-map/change-steps.ts';
+import { mapAt } from '../../core/cluster-map/member-address.ts';
+import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { NextMap } from './next-map.ts';
+
+export interface AddressRecorderDependencies {
+  readonly monotonicMs: () => number;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'others' | 'member' | 'isMember'>;
+  readonly next: Pick<NextMap, 'decide'>;
+  /** The handshake of another member's current process. `undefined`: it is not up. */
+  readonly greetingOf: (node: NodeId) => Hello | undefined;
+}
+
+/** The pause after a proposal that found no quorum. */
+const retryMs = 3_000;
+
+export class AddressRecorder {
+  readonly #deps: AddressRecorderDependencies;
+  #notBeforeMs = Number.NEGATIVE_INFINITY;
+
+  constructor(dependencies: AddressRecorderDependencies) {
+    this.#deps = dependencies;
+  }
+
+  /** Proposes a map if a member is up at another address than the map says. Rejects if this node's disk fails. */
+  async record(): Promise<void> {
+    const { layout, next, greetingOf, monotonicMs } = this.#deps;
+    const { map, self } = layout;
+    // Map 1 is the configuration file, and a second map would make the cluster ignore that file.
+    if (map.number === 1 || !layout.isMember(self.id) || monotonicMs() < this.#notBeforeMs) return;
+    // Only the first member that is able to do so proposes, so that members with different views do not undo each other's maps.
+    if (layout.others.some(({ id }) => id < self.id && greetingOf(id)?.address !== undefined)) return;
+    const moved = mapAt(map, ({ id }) =>
+      id === self.id || greetingOf(id) !== undefined ? layout.member(id) : undefined,
+    );
+    if (moved === map) return;
+    const outcome = await next.decide(followedBy(moved, {}));
+    if (outcome.kind === 'undecided') this.#notBeforeMs = monotonicMs() + retryMs;
+  }
+}

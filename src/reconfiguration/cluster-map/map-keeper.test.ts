@@ -1,0 +1,120 @@
+import { beforeEach, expect, test } from 'vitest';
+import { parseConfig } from '../../config/parse-config.ts';
+import { replicaId } from '../../core/identity.ts';
+import { type ClusterMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
+import { loadHash64 } from '../../env/xxhash.ts';
+import { ClusterLayout } from '../../layout/cluster-layout.ts';
+import { MapKeeper } from './map-keeper.ts';
+
+const { config } = parseConfig({ flags: [], environment: {} });
+const hash64 = await loadHash64();
+const context = { node: 'n2', placedBy: 0, deadlineMs: 0 };
+
+let layout: ClusterLayout;
+let keeper: MapKeeper;
+/** Maps on their way to the disk, oldest first. */
+let writes: { readonly text: string; readonly stored: () => void; readonly failed: (error: Error) => void }[];
+let raised: number[];
+let prepared: number[];
+const keeperIdentity = {
+  replicaId: replicaId(1),
+  format: 1,
+  mapVotes: undefined,
+  saveMapVotes: async () => {},
+};
+beforeEach(() => {
+  layout = new ClusterLayout(config, hash64);
+  writes = [];
+  raised = [];
+  prepared = [];
+  const identity = {
+    ...keeperIdentity,
+    saveClusterMap: (text: string) =>
+      new Promise<void>((resolve, reject) => {
+        identity.format = 2;
+        writes.push({ text, stored: resolve, failed: reject });
+      }),
+  };
+  keeper = new MapKeeper({
+    layout,
+    identity,
+    greetingOf: () => undefined,
+    prepare: (map) => void prepared.push(map.number),
+    onFormatRaised: (format) => raised.push(format),
+  });
+});
+
+const mapWith = (number: number, changes: Partial<ClusterMap> = {}): ClusterMap => ({
+  ...layout.map,
+  number,
+  ...changes,
+});
+const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+
+test('no call is served between the writing of a map and its adoption, and the newest map wins', async () => {
+  const first = keeper.take(mapWith(2));
+  await tick();
+  expect([layout.serving, layout.version]).toEqual([0, 1]);
+  const taken = [first, keeper.take(mapWith(3)), keeper.take(mapWith(4))];
+  writes[0]?.stored();
+  await tick();
+  writes[1]?.stored();
+  await Promise.all(taken);
+  expect(layout.serving).toBe(4);
+  expect(writes.map(({ text }) => text)).toEqual([2, 4].map((number) => encodeMap(mapWith(number))));
+  expect(raised).toEqual([2]);
+  await keeper.take(mapWith(3));
+  expect(layout.version).toBe(4);
+});
+
+test('what may not be here under the map that is taken is dropped first, and no call is served meanwhile', async () => {
+  const dropped: [number, number][] = [];
+  const identity = { ...keeperIdentity, saveClusterMap: async () => {} };
+  const own = new MapKeeper({
+    layout,
+    identity,
+    // A newer map comes while this one is prepared.
+    prepare: async () => {
+      await tick();
+      void own.take(mapWith(3));
+    },
+    dropDeleted: async ({ number }) => void dropped.push([number, layout.serving]),
+    greetingOf: () => undefined,
+    onFormatRaised: () => {},
+  });
+  await own.take(mapWith(2));
+  expect(dropped).toEqual([[3, 0]]);
+  expect(layout.serving).toBe(3);
+});
+
+test('a node whose disk fails serves nothing any more', async () => {
+  const taken = keeper.take(mapWith(2));
+  await tick();
+  writes[0]?.failed(new Error('disk full'));
+  await expect(taken).rejects.toThrow('disk full');
+  expect(layout.serving).toBe(0);
+});
+
+test('a peer may tell a newer map of this cluster, and nothing else', async () => {
+  const { tellMap, voteOnMap } = keeper.calls();
+  for (const map of ['', '{}', encodeMap(mapWith(2, { clusterId: 'green' }))]) {
+    const reply = await tellMap({ map }, context);
+    expect(reply.$case).toBe(map === '' ? 'toldMap' : 'error');
+  }
+  expect(await voteOnMap({ number: 2, ballot: 1, map: encodeMap(mapWith(3)) }, context)).toMatchObject({
+    $case: 'error',
+  });
+  const told = tellMap({ map: encodeMap(mapWith(2)) }, context);
+  await tick();
+  writes[0]?.stored();
+  expect(await told).toEqual({ $case: 'toldMap', value: { map: encodeMap(mapWith(2)) } });
+  await expect(keeper.take(mapWith(2, { lost: [1] }))).rejects.toThrow('two cluster maps with number 2');
+});
+
+test('what a map takes long for begins with the vote on it', async () => {
+  const vote = { number: 2, ballot: 1, map: '' };
+  await keeper.calls().voteOnMap(vote, context);
+  expect(prepared).toEqual([]);
+  await keeper.calls().voteOnMap({ ...vote, map: encodeMap(mapWith(2)) }, context);
+  expect(prepared).toEqual([2]);
+});

@@ -1,0 +1,112 @@
+/**
+ * This node's votes on the next cluster map, and on a map that recovers the cluster (core/layout/recovered-map.ts). A vote leaves
+ * the node only when it is on stable storage. A node that forgot a vote could help to decide two maps with the same number.
+ */
+
+import {
+  type AcceptorState,
+  accept,
+  decodeVotes,
+  encodeVotes,
+  prepare,
+  type Vote,
+  votesOn,
+  withVote,
+} from '../../core/cluster-map/paxos/acceptor.ts';
+import { ballotAbove } from '../../core/cluster-map/paxos/ballot.ts';
+import { electorateOf, mayVote } from '../../core/cluster-map/paxos/voters.ts';
+import type { NodeId } from '../../core/identity.ts';
+import { type ClusterMap, decodeMap, encodeMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { formatOfMap } from '../../core/cluster-map/map-format.ts';
+import { recoveredNumber } from '../../core/cluster-map/recovered-map.ts';
+import type { Hello, MapVote, VoteOnMap } from '../../gen/kindred/peer/v1/peer.ts';
+import type { IdentityStore } from '../../storage/stores/identity-store.ts';
+
+export interface MapVoterDependencies {
+  readonly self: NodeId;
+  readonly identity: Pick<IdentityStore, 'replicaId' | 'mapVotes' | 'saveMapVotes'>;
+  /** The newest map that this node has stored. */
+  readonly map: () => ClusterMap;
+  /** The greeting of another member's present process. `undefined`: it is not up. */
+  readonly greetingOf: (node: NodeId) => Pick<Hello, 'replicaId'> | undefined;
+}
+
+export class MapVoter {
+  readonly #deps: MapVoterDependencies;
+  #votes: readonly AcceptorState[];
+  /** Resolves when the present votes are stored. */
+  #stored: Promise<void> = Promise.resolve();
+
+  constructor(dependencies: MapVoterDependencies) {
+    this.#deps = dependencies;
+    const { mapVotes } = dependencies.identity;
+    this.#votes = (mapVotes === undefined ? undefined : decodeVotes(mapVotes)) ?? [];
+  }
+
+  /** The next map, if this node has accepted one. It may have been decided already. */
+  get accepted(): ClusterMap | undefined {
+    const { accepted } = votesOn(this.#deps.map().number + 1, this.#votes);
+    return accepted && decodeMap(accepted.map);
+  }
+
+  /** Why this node must not accept a map that recovers the cluster: a member that the map declares lost is alive. */
+  objectionTo(proposed: ClusterMap): string | undefined {
+    const { self, identity, greetingOf, map } = this.#deps;
+    if (proposed.number !== recoveredNumber(map().number)) return undefined;
+    const storeOf = (node: NodeId): number =>
+      (node === self ? identity.replicaId : greetingOf(node)?.replicaId) ?? 0;
+    const alive = membersOf(proposed).find(({ id }) => proposed.lost.includes(storeOf(id)));
+    return (
+      alive && `${alive.id} is up, and a recovery declares it lost: stop it first, and name it with --lost`
+    );
+  }
+
+  /** Rejects if the vote cannot be stored. */
+  async vote({ number, ballot, map: proposed }: VoteOnMap): Promise<MapVote> {
+    const { self, identity } = this.#deps;
+    const map = this.#deps.map();
+    const store = identity.replicaId;
+    const refusal = { granted: false, store, promised: 0, acceptedBallot: 0, accepted: '', map: '' };
+    if (map.number >= number) return { ...refusal, map: encodeMap(map) };
+    // A node that is further behind cannot know who may vote. The proposer then sends the map and asks again.
+    const isNext = number === map.number + 1 && mayVote(electorateOf(map), self, store);
+    if (!isNext && number !== recoveredNumber(map.number)) return refusal;
+    const before = votesOn(number, this.#votes);
+    const vote = proposed === '' ? prepare(before, ballot) : accept(before, ballot, proposed);
+    await this.#store(vote);
+    const { promised, accepted } = vote.state;
+    return {
+      granted: vote.granted,
+      store,
+      promised,
+      acceptedBallot: accepted?.ballot ?? 0,
+      accepted: accepted?.map ?? '',
+      map: '',
+    };
+  }
+
+  /**
+   * A ballot for the map with this number, which comes after `present`. It is greater than `heard` and than all ballots that were
+   * promised here. It is promised before it is used, so no later process uses it again. `undefined`: the node has another map by
+   * now, and there is nothing to vote on.
+   */
+  async newBallot(present: ClusterMap, number: number, heard: number): Promise<number | undefined> {
+    const { self, identity, map } = this.#deps;
+    if (map().number !== present.number) return undefined;
+    const before = votesOn(number, this.#votes);
+    const proposer = { node: self, store: identity.replicaId };
+    const ballot = ballotAbove(Math.max(heard, before.promised), proposer, membersOf(present));
+    await this.#store(prepare(before, ballot));
+    return ballot;
+  }
+
+  async #store({ state }: Pick<Vote, 'state'>): Promise<void> {
+    if (!this.#votes.includes(state)) {
+      const { identity, map } = this.#deps;
+      this.#votes = withVote(this.#votes, state, map().number);
+      const accepted = state.accepted && decodeMap(state.accepted.map);
+      this.#stored = identity.saveMapVotes(encodeVotes(this.#votes), accepted && formatOfMap(accepted));
+    }
+    await this.#stored;
+  }
+}

@@ -1,0 +1,95 @@
+import { expect, test } from 'vitest';
+import { nodeId } from '../../core/identity.ts';
+import type { ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
+import { systemEnv } from '../../env/system-env.ts';
+import { GrpcNetwork } from '../../peer-link/grpc-network.ts';
+import { JoinError, type WaitToJoinOptions, waitToJoin } from './wait-to-join.ts';
+import { WaitingNodes } from './waiting-nodes.ts';
+
+const env = systemEnv();
+const never = new Promise<never>(() => {});
+const member = (id: string, peerPort: number): MapMember => ({
+  id: nodeId(id),
+  host: '127.0.0.1',
+  clientPort: 1,
+  peerPort,
+  httpPort: 3,
+  zone: id,
+  weight: 1,
+});
+
+/** Member n1 of a cluster, on a free port. */
+async function startMember() {
+  const network = new GrpcNetwork({ env });
+  const listeners: (() => void)[] = [];
+  const layout = {
+    map: undefined as unknown as ClusterMap,
+    onChange: (listener: () => void) => void listeners.push(listener),
+  };
+  const waiting = new WaitingNodes({ layout });
+  const listener = await network.listen({ host: '127.0.0.1', port: 0 }, (_channel, stream) =>
+    waiting.accept(stream),
+  );
+  const present = { members: [member('n1', listener.port)], buckets: [] };
+  const common = { clusterId: 'shop', partitions: 8, replication: 1, origin: '{}', deciders: [], lost: [] };
+  layout.map = { ...common, number: 1, present, change: undefined };
+  const adopt = (members: readonly MapMember[]): void => {
+    layout.map = { ...layout.map, number: layout.map.number + 1, present: { members, buckets: [] } };
+    for (const told of listeners) told();
+  };
+  return { network, waiting, layout, adopt, port: listener.port };
+}
+
+function join(network: GrpcNetwork, port: number, more: Partial<WaitToJoinOptions> = {}) {
+  const waitingFor: string[] = [];
+  const map = waitToJoin(
+    { env, network },
+    {
+      self: member('n4', 999),
+      seeds: [{ host: '127.0.0.1', port }],
+      softwareVersion: '1',
+      diskFree: 5,
+      onWaiting: ({ clusterId }) => waitingFor.push(clusterId),
+      onUnreachable: () => {},
+      ...more,
+    },
+    never,
+  );
+  return { map, waitingFor };
+}
+
+test('a node waits until the map names it, and the members see it wait', async () => {
+  const { network, waiting, layout, adopt, port } = await startMember();
+  const joining = join(network, port);
+  await expect.poll(() => waiting.list).toMatchObject([{ id: 'n4', peerPort: 999, diskFree: 5 }]);
+  await expect.poll(() => joining.waitingFor).toEqual(['shop']);
+  adopt([...layout.map.present.members, member('n4', 999)]);
+  expect(await joining.map).toEqual(layout.map);
+  await expect.poll(() => waiting.list).toEqual([]);
+  await network.close();
+});
+
+test('a node whose name belongs to another member, or that wants another cluster, is told so', async () => {
+  const { network, adopt, layout, port } = await startMember();
+  await expect(join(network, port, { clusterId: 'other' }).map).rejects.toThrow(
+    'the cluster is called "shop"',
+  );
+  const { map: taken, waitingFor } = join(network, port);
+  await expect.poll(() => waitingFor).toEqual(['shop']);
+  adopt([...layout.map.present.members, member('n4', 998)]);
+  await expect(taken).rejects.toThrow(JoinError);
+  await expect(taken).rejects.toThrow('n4 is a member already, at 127.0.0.1:998');
+  await network.close();
+});
+
+test('a node whose data are of another cluster is refused before anybody can add it', async () => {
+  const { network, adopt, layout, port } = await startMember();
+  const unfit = 'the directory holds other data';
+  const refused = join(network, port, { unfit });
+  await expect(refused.map).rejects.toThrow(new JoinError(unfit));
+  expect(refused.waitingFor).toEqual([]);
+  // A member has every reason to have data.
+  adopt([...layout.map.present.members, member('n4', 999)]);
+  expect(await join(network, port, { unfit }).map).toEqual(layout.map);
+  await network.close();
+});

@@ -1,0 +1,123 @@
+/**
+ * Moves a change of members on, step by step. Every decider has a driver. The first decider that is up acts, and the others check
+ * more rarely, in case the first cannot. Several may act at the same time, because only one map with each number is decided.
+ */
+
+import { electorateOf, mayVote } from '../../core/cluster-map/paxos/voters.ts';
+import type { NodeId } from '../../core/identity.ts';
+import { followedBy, nextStepOf } from '../../core/cluster-map/change-steps.ts';
+import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { hasNamesInUse, mapWithFreeNames } from '../../core/cluster-map/deleted-buckets.ts';
+import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
+import type { Env, Timer } from '../../env/env.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { AddressRecorder } from '../cluster-map/address-recorder.ts';
+import type { MemberReports } from '../member-reports.ts';
+import type { NextMap } from '../cluster-map/next-map.ts';
+
+export interface ChangeDriverDependencies {
+  readonly env: Pick<Env, 'clock' | 'timers' | 'random'>;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map'>;
+  readonly next: NextMap;
+  readonly reports: MemberReports;
+  readonly addresses: AddressRecorder;
+  /** The replica id of this node's store. */
+  readonly store: number;
+  readonly isUp: (node: NodeId) => boolean;
+  /** This node's disk has failed, or there is a bug. */
+  readonly onError: (error: unknown) => void;
+}
+
+const lookMs = 500;
+/** For each earlier decider that is up, a decider checks this much more rarely. */
+const standInMs = 5_000;
+
+export class ChangeDriver {
+  readonly #deps: ChangeDriverDependencies;
+  /** Members that have a certain map, and the number of that map. */
+  #taken: { readonly number: number; readonly nodes: Set<NodeId> } = { number: 0, nodes: new Set() };
+  #lookedMs: number;
+  #timer: Timer | undefined;
+  #closed = false;
+
+  constructor(dependencies: ChangeDriverDependencies) {
+    this.#deps = dependencies;
+    this.#lookedMs = dependencies.env.clock.monotonicMs();
+  }
+
+  start(): void {
+    this.#plan();
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#timer?.cancel();
+  }
+
+  #plan(): void {
+    if (this.#closed) return;
+    const { timers, random } = this.#deps.env;
+    const delayMs = lookMs * (1 + random.fraction() / 2);
+    this.#timer = timers.after(delayMs, () => {
+      this.#lookIfDue()
+        .then(() => (this.#closed ? undefined : this.#deps.addresses.record()))
+        .catch(this.#deps.onError)
+        .finally(() => this.#plan());
+    });
+  }
+
+  async #lookIfDue(): Promise<void> {
+    const { layout, store, isUp, env } = this.#deps;
+    const { map, self } = layout;
+    // Map 1 names no deciders, and no change is under way. But linearizable keys need a map that names their voters.
+    const isFirst = map.deciders.length === 0;
+    if (isFirst && !hasLinearizableBuckets(map)) return;
+    if (!mayVote(electorateOf(map), self.id, store)) return;
+    const deciders = isFirst ? membersOf(map).map(({ id: node }) => ({ node })) : map.deciders;
+    const before = deciders.filter(({ node }) => node < self.id && isUp(node)).length;
+    const nowMs = env.clock.monotonicMs();
+    if (nowMs - this.#lookedMs < before * standInMs) return;
+    this.#lookedMs = nowMs;
+    await this.#look(map);
+  }
+
+  async #look(map: ClusterMap): Promise<void> {
+    const { next, reports, layout } = this.#deps;
+    await this.#spread(map);
+    if (layout.map !== map) return;
+    const level =
+      map.voters?.some((voter) => voter.next !== undefined) === true ? await this.#levelStores(map) : [];
+    if (next.needsDeciders || next.needsVoters(level)) {
+      await next.decide(followedBy(map, {}), undefined, level);
+      return;
+    }
+    if (map.change === undefined) {
+      const freed = hasNamesInUse(map) ? mapWithFreeNames(map, await reports.ask(map)) : undefined;
+      if (freed !== undefined) await next.decide(freed);
+      return;
+    }
+    const step = nextStepOf(map, { reports: await reports.ask(map), awayMs: reports.awayMs });
+    // If the map is not decided now, the driver soon checks again.
+    if (step.kind === 'due') await next.decide(step.map);
+    else await next.decideAccepted();
+  }
+
+  /** The stores that hold everything that the other owners of their linearizable keys hold. */
+  async #levelStores(map: ClusterMap): Promise<readonly number[]> {
+    const reports = await this.#deps.reports.ask(map);
+    return [...reports.values()]
+      .filter(({ number, isLevel }) => isLevel && number === map.number)
+      .map(({ store }) => store);
+  }
+
+  /** Sends the map to members that may not have it yet. */
+  async #spread(map: ClusterMap): Promise<void> {
+    if (this.#taken.number !== map.number) this.#taken = { number: map.number, nodes: new Set() };
+    const { nodes } = this.#taken;
+    const { self } = this.#deps.layout;
+    const missing = membersOf(map)
+      .map(({ id }) => id)
+      .filter((id) => id !== self.id && !nodes.has(id) && this.#deps.isUp(id));
+    for (const node of await this.#deps.next.tell(map, missing)) nodes.add(node);
+  }
+}

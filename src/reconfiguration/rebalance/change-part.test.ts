@@ -1,0 +1,179 @@
+import { expect, test } from 'vitest';
+import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { type NodeId, nodeId, partitionId } from '../../core/identity.ts';
+import type { ChangeStep } from '../../core/cluster-map/cluster-map.ts';
+import { ownerClass } from '../../core/layout/owner-class.ts';
+import { ChangePart, type ChangePartDependencies, type ComparisonEnd } from './change-part.ts';
+
+const nodes = (letters: string) => [...letters].map(nodeId);
+
+/** Node `d` comes to a partition of `abc`, in place of `c`. `self` is the node under test. */
+function partOf(self: string, replication = 3) {
+  const env = new FakeEnv();
+  const listeners: (() => void)[] = [];
+  const did: string[] = [];
+  const ends = new Map<string, ComparisonEnd>();
+  const lost: ReturnType<typeof nodeId>[] = [];
+  const hints: { for: NodeId | undefined } = { for: undefined };
+  const partitions = [5];
+  const layout = {
+    version: 1,
+    step: undefined as ChangeStep | undefined,
+    onChange: (listener: () => void) => void listeners.push(listener),
+  };
+  const dependencies: ChangePartDependencies = {
+    env,
+    self: nodeId(self),
+    layout,
+    store: () => 7,
+    replications: () => [replication],
+    changedPartitions: () => {
+      const [old, next] = [nodes('abc'), nodes('abd')];
+      const isDecided = layout.step === 'tidy';
+      const [present, other] = isDecided ? [next, old] : [old, next];
+      if (layout.step === undefined) return [];
+      return partitions.map((id) => ({ partition: partitionId(id), present, other }));
+    },
+    lost: () => lost,
+    copy: async (missing, counts) => {
+      did.push(`copy ${[...missing].join()}`);
+      counts.partitionsDone += missing.size;
+      missing.clear();
+      return true;
+    },
+    compare: async (peer) => {
+      did.push(`compare ${peer}`);
+      return ends.get(peer) ?? { kind: 'equal' };
+    },
+    hintsLeft: async () => hints.for,
+    flush: async () => void did.push('flush'),
+    drop: async () => {
+      did.push('drop');
+    },
+    settledEpoch: async () => 77,
+    isLevel: () => false,
+    droppedUpTo: () => 0,
+    diskFree: () => 1,
+    onError: (error) => {
+      throw error;
+    },
+  };
+  const part = new ChangePart(dependencies);
+  const settle = async (): Promise<void> => {
+    for (let i = 0; i < 40; i++) {
+      await new Promise((resolve) => setImmediate(resolve));
+      env.advance(20);
+    }
+  };
+  return {
+    part,
+    did,
+    ends,
+    lost,
+    hints,
+    partitions,
+    async adopt(step: ChangeStep | undefined) {
+      did.length = 0;
+      layout.version++;
+      layout.step = step;
+      for (const listener of listeners) listener();
+      await settle();
+      return [...did];
+    },
+    settle,
+  };
+}
+
+test('a node that comes copies, then compares itself with the present owners, and again under both', async () => {
+  const node = partOf('d');
+  expect(await node.adopt('copy')).toEqual(['copy 5', 'compare a', 'compare b', 'compare c', 'flush']);
+  expect(node.part.progress).toMatchObject({ number: 2, done: true, partitions: 1, partitionsDone: 1 });
+  expect(await node.adopt('both')).toEqual(['compare a', 'compare b', 'compare c', 'flush']);
+  expect(node.part.progress.settledEpoch).toBe(0);
+  expect(await node.adopt('tidy')).toEqual(['flush', 'drop', 'flush']);
+  expect(node.part.progress).toMatchObject({ done: true, settledEpoch: 77 });
+  expect(await node.adopt(undefined)).toEqual([]);
+});
+
+test('where a bucket gets another number of copies, a node that stays compares itself before both sets decide', async () => {
+  const staying = partOf('a', ownerClass({ present: 3, other: 2 }, 'copy'));
+  expect(await staying.adopt('copy')).toEqual(['compare b', 'compare c', 'flush']);
+  const leaving = partOf('c', ownerClass({ present: 3, other: 2 }, 'copy'));
+  expect(await leaving.adopt('copy')).toEqual(['flush']);
+});
+
+test('a node that stays compares itself under both, and one that goes under tidy', async () => {
+  const staying = partOf('a');
+  expect(await staying.adopt('copy')).toEqual(['flush']);
+  expect(await staying.adopt('both')).toEqual(['compare b', 'compare c', 'flush']);
+  const leaving = partOf('c');
+  expect(await leaving.adopt('both')).toEqual(['flush']);
+  expect(await leaving.adopt('tidy')).toEqual([
+    'compare a',
+    'compare b',
+    'compare d',
+    'flush',
+    'drop',
+    'flush',
+  ]);
+});
+
+test('a comparison that does not end well is made again, the others are not, and it is said who is waited for', async () => {
+  const node = partOf('d');
+  node.ends.set('b', { kind: 'not-yet', why: 'it is away' });
+  await node.adopt('both');
+  expect(node.part.progress).toMatchObject({ done: false, waitsFor: 'a comparison with b: it is away' });
+  expect(node.did.filter((what) => what === 'compare a')).toHaveLength(1);
+  node.ends.clear();
+  await node.settle();
+  expect(node.part.progress).toMatchObject({ done: true, waitsFor: '' });
+});
+
+test('a plan that takes the place of another has only those partitions copied that it adds', async () => {
+  const node = partOf('d');
+  await node.adopt('copy');
+  node.partitions.push(6);
+  expect((await node.adopt('copy'))[0]).toBe('copy 6');
+  expect(node.part.progress).toMatchObject({ partitions: 2, partitionsDone: 2 });
+  node.partitions.shift();
+  await node.adopt('copy');
+  expect(node.part.progress).toMatchObject({ partitions: 1, partitionsDone: 1 });
+  node.partitions.push(5);
+  expect((await node.adopt('copy'))[0]).toBe('copy 5');
+});
+
+test('a partition whose owners are all lost is copied from nobody', async () => {
+  const node = partOf('d');
+  node.lost.push(...nodes('abc'));
+  expect(await node.adopt('copy')).toEqual(['flush']);
+  expect(node.part.progress.done).toBe(true);
+});
+
+test('nobody compares with a member that was declared lost', async () => {
+  const node = partOf('d');
+  node.lost.push(nodeId('b'));
+  expect(await node.adopt('both')).toEqual(['compare a', 'compare c', 'flush']);
+});
+
+test('what was done under one map does not count under the next', async () => {
+  const node = partOf('d');
+  await node.adopt('both');
+  expect(node.part.progress.done).toBe(true);
+  node.ends.set('a', { kind: 'not-yet', why: 'it is away' });
+  await node.adopt('both');
+  expect(node.part.progress.done).toBe(false);
+});
+
+test('no step is done while the node keeps hints that must not stay, and it is said for whom they are', async () => {
+  for (const step of ['copy', 'both', 'tidy'] as const) {
+    const node = partOf('c');
+    node.hints.for = nodeId('b');
+    // It owns the key until it has handed all over.
+    expect(await node.adopt(step)).not.toContain('drop');
+    const waitsFor = 'handing over the hints that it keeps for b';
+    expect(node.part.progress).toMatchObject({ done: false, waitsFor });
+    node.hints.for = undefined;
+    await node.settle();
+    expect(node.part.progress).toMatchObject({ done: true, waitsFor: '' });
+  }
+});

@@ -1,0 +1,83 @@
+import { expect, test } from 'vitest';
+import { ComparableReplica } from '../../../test/support/services/comparable-replica.ts';
+import { twoMembers } from '../../../test/support/services/compared-pair.ts';
+import type { PartitionId } from '../../core/identity.ts';
+import { tokenOf } from '../../core/layout/token.ts';
+import { leafOf } from '../../core/repair/merkle-tree.ts';
+import { loadHash64 } from '../../env/xxhash.ts';
+import { CopiedRecords, type CopiedRecordsDependencies } from './copied-records.ts';
+
+const hash64 = await loadHash64();
+const { partitions } = twoMembers;
+const names = Array.from({ length: 400 }, (_, at) => `key-${at}`);
+
+/** A next owner, and a former one with some hundred records in a few partitions. */
+async function opened() {
+  const [former, next] = await Promise.all([
+    ComparableReplica.open('a', twoMembers),
+    ComparableReplica.open('b', twoMembers),
+  ]);
+  for (const name of names) await former.write(name, 'copied');
+  /** How many of the copied records were merged with what there was. */
+  let merged = 0;
+  const queue: CopiedRecordsDependencies['queue'] = (recordKey, record, isNew) => {
+    if (!isNew) merged++;
+    return next.records.queueMerge(recordKey, record, {
+      sync: false,
+      restoreDamaged: true,
+      unread: true,
+      isNew,
+    });
+  };
+  const queueNew: CopiedRecordsDependencies['queueNew'] = (recordKey, record) =>
+    next.records.queueNew(recordKey, record);
+  const treeOf = (partition: PartitionId, recordKey: Uint8Array) => {
+    const tree = next.trees.treesOf(partition)?.[0];
+    return tree && { tree, leaf: leafOf(tokenOf(hash64, recordKey), partitions) };
+  };
+  /** Copies everything. `meanwhile` is called after each record. */
+  const copy = async (meanwhile = async (): Promise<void> => {}): Promise<void> => {
+    for (let id = 0; id < partitions; id++) {
+      const copied = new CopiedRecords({ treeOf, queue, queueNew }, id as PartitionId);
+      for await (const [key, read] of former.store.entries(id as PartitionId)) {
+        if (read.kind === 'found') await copied.store([{ key, record: read.record }]);
+        await meanwhile();
+      }
+    }
+  };
+  return { former, next, copy, mergedSoFar: () => merged };
+}
+
+/** Reads the partitions again: what was kept must be what the disk holds. */
+async function expectRightTrees({ trees }: ComparableReplica): Promise<void> {
+  for (let partition = 0; partition < partitions; partition++) await trees.rebuild(partition as PartitionId);
+  expect(trees.progress.repaired).toBe(0);
+}
+
+test('an empty node stores what it copies as it comes', async () => {
+  const { former, next, copy, mergedSoFar } = await opened();
+  await copy();
+  expect(await next.contents()).toEqual(await former.contents());
+  expect(mergedSoFar()).toBe(0);
+  await expectRightTrees(next);
+  // All of it again, as after a failure.
+  await copy();
+  expect(mergedSoFar()).toBe(names.length);
+  expect(await next.contents()).toEqual(await former.contents());
+});
+
+test('what clients write before and meanwhile is merged with what comes', async () => {
+  const { former, next, copy, mergedSoFar } = await opened();
+  const written = new Map<string, Uint8Array>();
+  const writeOne = async (): Promise<void> => {
+    const name = names[(written.size * 37) % names.length] as string;
+    if (written.size < 40) written.set(name, await next.write(name, 'written'));
+  };
+  for (let i = 0; i < 20; i++) await writeOne();
+  await copy(writeOne);
+  for (const [name, record] of written) await former.receive(name, record);
+  expect(await next.contents()).toEqual(await former.contents());
+  expect(mergedSoFar()).toBeGreaterThanOrEqual(20);
+  expect(mergedSoFar()).toBeLessThan(names.length / 2);
+  await expectRightTrees(next);
+});

@@ -1,0 +1,80 @@
+import { expect, test } from 'vitest';
+import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import type { ClusterMap, DeletedBucket } from '../../core/cluster-map/cluster-map.ts';
+import { DroppedBuckets } from './dropped-buckets.ts';
+
+type Listener = (map: ClusterMap, before: ClusterMap) => void;
+
+const mapOf = (number: number, deleted?: readonly DeletedBucket[]): ClusterMap =>
+  ({ number, ...(deleted && { deleted }) }) as ClusterMap;
+
+/** A node that holds so many records of deleted buckets. */
+function nodeWith(held: number) {
+  const env = new FakeEnv();
+  const listeners: Listener[] = [];
+  const layout = { map: mapOf(4), onChange: (listener: Listener) => void listeners.push(listener) };
+  const node = { held, flushes: 0, dropped: [] as string[] };
+  const buckets = new DroppedBuckets({
+    env,
+    layout,
+    drop: async (names, isStopped) => {
+      if (isStopped()) return 0;
+      node.dropped = [...names];
+      const count = node.held;
+      node.held = 0;
+      return count;
+    },
+    flush: async () => void node.flushes++,
+    writesEndMs: 15_000,
+    onError: (error) => {
+      throw error;
+    },
+  });
+  const adopt = (map: ClusterMap): void => {
+    const before = layout.map;
+    layout.map = map;
+    for (const listener of listeners) listener(map, before);
+  };
+  const pass = async (ms: number): Promise<void> => {
+    for (let passed = 0; passed < ms; passed += 500) {
+      env.advance(500);
+      await new Promise(setImmediate);
+    }
+  };
+  return { buckets, node, adopt, pass };
+}
+
+test('a node has dropped a bucket when nothing is left after the last write that could leave a hint', async () => {
+  const { buckets, node, adopt, pass } = nodeWith(3);
+  buckets.start();
+  expect(buckets.upTo).toBe(4);
+  adopt(mapOf(5, [{ name: 'sessions', by: 5, isGone: false }]));
+  await pass(2_000);
+  // At once, to free the disk.
+  expect([node.held, node.dropped, buckets.upTo]).toEqual([0, ['sessions'], 0]);
+  await pass(11_000);
+  node.held = 1;
+  expect(buckets.upTo).toBe(0);
+  await pass(5_000);
+  expect([node.held, buckets.upTo]).toEqual([0, 5]);
+  expect(node.flushes).toBeGreaterThan(0);
+  adopt(mapOf(6, [{ name: 'sessions', by: 5, isGone: true }]));
+  expect(buckets.upTo).toBe(6);
+  await buckets.stop();
+});
+
+test('a store that comes from before a deletion drops the keys before it follows the newer map', async () => {
+  const { buckets, node } = nodeWith(3);
+  await buckets.prepare(mapOf(9, [{ name: 'sessions', by: 5, isGone: true }]));
+  expect([node.held, node.dropped]).toEqual([0, ['sessions']]);
+  node.dropped = [];
+  await buckets.prepare(mapOf(9, [{ name: 'sessions', by: 5, isGone: false }]));
+  expect(node.dropped).toEqual([]);
+});
+
+test('a node that is stopped while it drops them does not follow the newer map before all have gone', async () => {
+  const { buckets, node } = nodeWith(3);
+  await buckets.stop();
+  await buckets.prepare(mapOf(9, [{ name: 'sessions', by: 5, isGone: true }]));
+  expect(node.held).toBe(0);
+});

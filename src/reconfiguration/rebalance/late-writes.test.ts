@@ -1,0 +1,78 @@
+import { expect, test } from 'vitest';
+import { nodeId, partitionId } from '../../core/identity.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import { abortChange, beginChange, followedBy, type MapDraft } from '../../core/cluster-map/change-steps.ts';
+import type { Arrangement, ChangeStep, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
+import { LateWrites } from './late-writes.ts';
+
+const bucket = { name: 'default', replication: 1, conflictPolicy: 'siblings', ttlMs: undefined } as Bucket;
+const arrangement = (...ids: readonly string[]): Arrangement => ({
+  members: ids.map((id) => ({ id: nodeId(id), zone: id, weight: 1 }) as MapMember),
+  buckets: [bucket],
+});
+const decided = (map: MapDraft): ClusterMap => ({ ...map, deciders: [] });
+const [old, next] = [arrangement('n1'), arrangement('n1', 'n2')];
+const settled: ClusterMap = {
+  number: 1,
+  clusterId: 'blue',
+  partitions: 8,
+  replication: 1,
+  origin: '',
+  present: old,
+  change: undefined,
+  deciders: [],
+  lost: [],
+};
+const none = { nodes: [], stores: [] };
+const copy = decided(beginChange(settled, next, none));
+const stepAfter = (map: ClusterMap, step: ChangeStep, present: Arrangement, other: Arrangement): ClusterMap =>
+  decided(followedBy(map, { present, change: { step, other } }));
+const both = stepAfter(copy, 'both', old, next);
+const tidy = stepAfter(both, 'tidy', next, old);
+
+const n2 = nodeId('n2');
+const dependencies = { leaving: () => new Set([partitionId(1)]), storeOf: () => 7 };
+const record = (key: string) => ({ partition: partitionId(1), recordKey: Buffer.from(key) });
+
+/** What is known after these maps, with a record written by each. */
+function knownAfter(...maps: readonly ClusterMap[]): readonly string[] | undefined {
+  const late = new LateWrites(dependencies);
+  maps.forEach((map, at) => {
+    if (at > 0) late.layoutChanged(map, maps[at - 1] as ClusterMap);
+    late.changed(record(`written by map ${map.number}`));
+    late.changed({ ...record('of a partition that stays'), partition: partitionId(2) });
+  });
+  return late.keysFor(n2)?.map((key) => Buffer.from(key).toString());
+}
+
+test('once the new owners have taken over, what was written while both decided is known', () => {
+  expect(knownAfter(settled, copy, both, tidy)).toContain('written by map 3');
+  expect(knownAfter(settled, copy, both, tidy)).not.toContain('written by map 2');
+  expect(knownAfter(settled, copy, both, tidy, { ...settled, number: 5 })).toBeUndefined();
+});
+
+test('only what was written since the last comparisons began is known', () => {
+  const copyAgain = stepAfter(both, 'copy', old, next);
+  const bothAgain = stepAfter(copyAgain, 'both', old, next);
+  const known = knownAfter(copy, both, copyAgain, bothAgain, stepAfter(bothAgain, 'tidy', next, old));
+  expect(known).toEqual(['written by map 5', 'written by map 6']);
+});
+
+test('nothing is known after a change that was taken back, after a missed map, and after a start', () => {
+  expect(knownAfter(copy, both, decided(abortChange(both, none)))).toBeUndefined();
+  expect(knownAfter(copy, both, { ...tidy, number: tidy.number + 4 })).toBeUndefined();
+  expect(knownAfter(tidy)).toBeUndefined();
+});
+
+test('a member that has got another disk may lack anything', () => {
+  let store: number | undefined = 7;
+  const late = new LateWrites({ ...dependencies, storeOf: () => store });
+  late.layoutChanged(both, copy);
+  late.changed({ partition: partitionId(1), recordKey: Uint8Array.of(0, 255, 128) });
+  late.layoutChanged(tidy, both);
+  expect(late.keysFor(n2)?.map((key) => [...key])).toEqual([[0, 255, 128]]);
+  store = 8;
+  expect(late.keysFor(n2)).toBeUndefined();
+  store = undefined;
+  expect(late.keysFor(n2)).toBeUndefined();
+});

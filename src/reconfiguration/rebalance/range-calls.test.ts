@@ -1,0 +1,53 @@
+import { expect, test } from 'vitest';
+import { nodeId, type PartitionId } from '../../core/identity.ts';
+import { rangeCalls } from './range-calls.ts';
+
+const names = Array.from({ length: 10 }, (_, at) => `key-${at}`);
+const caller = { node: 'n4', deadlineMs: 0, placedBy: 2 };
+const ask = { partition: 1, after: new Uint8Array(0), bytesMax: 2 ** 20 };
+
+test('a range comes in parts, without damaged records and without keys that stay', async () => {
+  const { readRange } = rangeCalls({
+    blocks: async function* (_, from) {
+      const entries = names.flatMap((name, at) => {
+        if (Buffer.compare(Buffer.from(name), from) < 0) return [];
+        const read =
+          at === 3
+            ? ({ kind: 'damaged' } as const)
+            : ({ kind: 'found', record: Buffer.from('record') } as const);
+        return [[Buffer.from(name), read] as const];
+      });
+      // Blocks end anywhere.
+      for (let at = 0; at < entries.length; at += 4) yield [{ entries: entries.slice(at, at + 4) }];
+    },
+    isWanted: (node, key) => node === nodeId('n4') && Buffer.from(key).toString() !== 'key-5',
+  });
+  const got: string[] = [];
+  for (let after = ask.after, more = true; more; ) {
+    const answer = await readRange({ ...ask, after, bytesMax: 20 }, caller);
+    if (!('$case' in answer) || answer.$case !== 'recordRange') throw new Error('another answer');
+    got.push(...answer.value.entries.map(({ key }) => Buffer.from(key).toString()));
+    more = answer.value.more;
+    after = new Uint8Array(answer.value.entries.at(-1)?.key ?? ask.after);
+  }
+  expect(got).toEqual(names.filter((_, at) => at !== 3 && at !== 5));
+});
+
+test('few ranges are read at the same time, and a disk that fails holds up none behind it', async () => {
+  let [reading, most] = [0, 0];
+  const { readRange } = rangeCalls({
+    blocks: async function* (partition: PartitionId) {
+      most = Math.max(most, ++reading);
+      await new Promise((resolve) => setImmediate(resolve));
+      reading--;
+      if (partition === 1) throw new Error('the disk');
+      yield [{ entries: [[Buffer.from('key'), { kind: 'found', record: Buffer.from('record') }]] }];
+    },
+    isWanted: () => true,
+  });
+  const answers = await Promise.allSettled(
+    Array.from({ length: 20 }, async (_, at) => await readRange({ ...ask, partition: at % 2 }, caller)),
+  );
+  expect(answers.filter(({ status }) => status === 'fulfilled')).toHaveLength(10);
+  expect(most).toBe(2);
+});

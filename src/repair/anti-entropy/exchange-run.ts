@@ -1,0 +1,380 @@
+/**
+ * Compares this node's records with those of one peer, for one replication. It descends both trees (core/repair/comparison.ts),
+ * lists the keys under leaves that differ, repairs them, and has the peer make everything durable. Buckets with another
+ * replication have other homes, and trees of their own.
+ */
+
+import { MalformedError } from '../../core/binary.ts';
+import type { NodeId, PartitionId } from '../../core/identity.ts';
+import { bucketNameOf } from '../../core/layout/record-key.ts';
+import { isSameProcess, type StoreProcess } from '../../core/membership/store-process.ts';
+import { Comparison } from '../../core/repair/exchange.ts';
+import type { ToldStore } from '../../core/repair/complete-history.ts';
+import { ListingDifference, type ListingPage } from '../../core/repair/listing-difference.ts';
+import { leavesPerPartition, partitionsPerGroup } from '../../core/repair/merkle-tree.ts';
+import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import type { Env } from '../../env/env.ts';
+import type { ToldPromise } from '../../gen/kindred/peer/v1/peer.ts';
+import type { ComparedScope, ComparedTrees } from './compared-trees.ts';
+import {
+  type CollectionHistory,
+  type ComparisonLink,
+  ComparisonPeer,
+  type PeerPlace,
+  type Unanswered,
+} from './exchange-peer.ts';
+import { handOverKey, lookAtKey, type RepairedRecords, repairKey } from './key-repair.ts';
+import type { LeafEntry } from './leaf-listing.ts';
+
+export interface ComparisonRunDependencies {
+  readonly env: Env;
+  readonly trees: Pick<ComparedTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
+  readonly records: RepairedRecords;
+  /** `undefined`: the node is no longer a member. */
+  readonly linkOf: (peer: NodeId) => ComparisonLink | undefined;
+  /** The number of the cluster map that this node has now. */
+  readonly mapNumber: () => number;
+  /**
+   * Makes this node refuse the hints and stores that the peer would refuse, in a way that survives a crash. Rejects with
+   * EngineError.
+   */
+  readonly takeHistory: (history: CollectionHistory) => Promise<void>;
+  /** Makes this node keep what the peer has promised to leaders of linearizable keys. Rejects with EngineError. */
+  readonly takePromises?: (replication: number, promises: readonly ToldPromise[]) => Promise<void>;
+  readonly isAged: (recordKey: Uint8Array, record: Uint8Array) => boolean;
+  /** Has a key repaired from all its replicas, because one intact copy is not enough to restore a damaged record. */
+  readonly repairLater: (recordKey: Uint8Array) => void;
+}
+
+export interface ComparisonRequest {
+  readonly peer: NodeId;
+  readonly replication: number;
+  readonly scope: ComparedScope;
+  /** Only keys of this bucket are repaired. `undefined`: all. */
+  readonly bucket: string | undefined;
+  /** Count what differs, and change nothing. */
+  readonly dryRun: boolean;
+  /** Compare only these keys, because the others are known to be equal. `undefined`: all shared keys. */
+  readonly keys?: readonly Uint8Array[] | undefined;
+  /** Only the peer has to hold everything that this node holds, and not the other way round. */
+  readonly handsOver?: boolean;
+  /**
+   * Whether the comparison also ends well if the two nodes alone cannot repair some keys. The outcome then names their
+   * partitions.
+   */
+  readonly mayLeaveKeys?: boolean;
+  readonly throttle: Throttle;
+  /** Called between steps. True ends the comparison early. */
+  readonly isStopped: () => boolean;
+}
+
+/** What a comparison has done so far. */
+export interface ComparisonCounts {
+  /** 0 to 1. */
+  progress: number;
+  partitionsCompared: number;
+  /** Keys whose listings were compared. */
+  keysCompared: number;
+  /** Keys on which the two replicas differed. */
+  keysDiffering: number;
+  keysRepaired: number;
+  /** Keys that could not be repaired by the two alone. */
+  keysLeft: number;
+  bytesExchanged: number;
+  calls: number;
+}
+
+export type ComparisonOutcome =
+  /**
+   * Everything that both shared at the beginning is now equal, and durable at the peer. Both nodes had this map from beginning to
+   * end.
+   */
+  | {
+      readonly kind: 'equal';
+      readonly storedMark: number;
+      readonly process: StoreProcess;
+      readonly mapNumber: number;
+      readonly store: ToldStore;
+      /** See `ComparisonPeer.place`. */
+      readonly place: PeerPlace | undefined;
+      /** Partitions with keys that still differ: see `mayLeaveKeys`. `undefined`: there are none. */
+      readonly left?: ReadonlySet<PartitionId> | undefined;
+    }
+  /** Everything was looked at, but not everything is repaired, or was to be (on a dry run, or for one bucket). */
+  | { readonly kind: 'looked' }
+  /** Trees are being built from the disk, here or at the peer. */
+  | { readonly kind: 'not-ready'; readonly where: 'here' | 'there' }
+  | { readonly kind: 'stopped' }
+  | Unanswered;
+
+/** Partitions whose keys are listed and repaired at the same time. */
+const lanesMax = 4;
+/** Keys of one partition that are repaired at the same time. They share an fsync on each side. */
+const keysMax = 16;
+/** The number of keys in one page of a listing. */
+const pageKeys = 2_000;
+/** See the rare path `comparison-ends-late`. */
+const lateMs = 1_000;
+
+/** Compares. Rejects with EngineError if this node's disk fails. `counts` is updated meanwhile. */
+export async function runComparison(
+  dependencies: ComparisonRunDependencies,
+  request: ComparisonRequest,
+  counts: ComparisonCounts,
+): Promise<ComparisonOutcome> {
+  const link = dependencies.linkOf(request.peer);
+  if (link === undefined) return { kind: 'failed', why: 'away', message: 'no member any more' };
+  return await new ComparisonRun(dependencies, request, counts, link).run();
+}
+
+/** The counts of a comparison that has not begun. */
+export function noCounts(): ComparisonCounts {
+  return {
+    progress: 0,
+    partitionsCompared: 0,
+    keysCompared: 0,
+    keysDiffering: 0,
+    keysRepaired: 0,
+    keysLeft: 0,
+    bytesExchanged: 0,
+    calls: 0,
+  };
+}
+
+type Ending = Exclude<ComparisonOutcome, { readonly kind: 'equal' | 'looked' }>;
+
+class ComparisonRun {
+  readonly #deps: ComparisonRunDependencies;
+  readonly #request: ComparisonRequest;
+  readonly #counts: ComparisonCounts;
+  readonly #peer: ComparisonPeer;
+  readonly #shared: readonly PartitionId[];
+  readonly #lanes = new Set<Promise<void>>();
+  /** Partitions with keys that could not be repaired. */
+  readonly #left = new Set<PartitionId>();
+  /** Why the comparison goes no further. */
+  #ending: Ending | undefined;
+  /** An error that a lane threw: the disk has failed, or there is a bug. */
+  #thrown: { readonly error: unknown } | undefined;
+
+  constructor(
+    dependencies: ComparisonRunDependencies,
+    request: ComparisonRequest,
+    counts: ComparisonCounts,
+    link: ComparisonLink,
+  ) {
+    this.#deps = dependencies;
+    this.#request = request;
+    this.#counts = counts;
+    const { env, trees, mapNumber } = dependencies;
+    this.#peer = new ComparisonPeer(link, env, request, mapNumber);
+    this.#shared = trees.sharedPartitions(request.peer, request.replication, request.scope);
+  }
+
+  async run(): Promise<ComparisonOutcome> {
+    const { trees, env } = this.#deps;
+    const { replication, dryRun, bucket, keys, mayLeaveKeys = false } = this.#request;
+    if (keys === undefined && !trees.ready(replication)) return { kind: 'not-ready', where: 'here' };
+    const process = this.#peer.process;
+    if (process === undefined) return { kind: 'failed', why: 'away', message: 'not connected' };
+    try {
+      await (keys === undefined ? this.#walk() : this.#repair(keys, undefined));
+    } finally {
+      await Promise.all(this.#lanes);
+      this.#count();
+    }
+    if (this.#thrown !== undefined) throw this.#thrown.error;
+    if (this.#ending !== undefined) return this.#ending;
+    this.#counts.progress = 1;
+    const isLeft = this.#counts.keysLeft > 0 && !mayLeaveKeys;
+    if (dryRun || bucket !== undefined || isLeft) return { kind: 'looked' };
+    // Rare path, safe: clients may write at any time between the first question and the last.
+    if (env.rarePath('comparison-ends-late'))
+      await new Promise<void>((resolve) => env.timers.after(lateMs, resolve));
+    const ended = await this.#peer.end(replication);
+    this.#count();
+    if (ended.kind === 'failed') return ended;
+    const now = this.#peer.process;
+    if (now === undefined || !isSameProcess(now, process)) {
+      // What was compared with the former process may not have survived its end.
+      return { kind: 'failed', why: 'away', message: 'the peer started again during the comparison' };
+    }
+    const { collected, fences } = ended.history;
+    if (collected.length > 0 || fences.length > 0) await this.#deps.takeHistory(ended.history);
+    if (ended.promises.length > 0) await this.#deps.takePromises?.(replication, ended.promises);
+    return (
+      this.#peer.outdated ?? {
+        kind: 'equal',
+        storedMark: ended.storedMark,
+        process,
+        mapNumber: this.#peer.begunUnder,
+        store: ended.store,
+        place: this.#peer.place,
+        left: this.#left.size === 0 ? undefined : this.#left,
+      }
+    );
+  }
+
+  get #isOver(): boolean {
+    if (this.#request.isStopped()) this.#ending ??= { kind: 'stopped' };
+    this.#ending ??= this.#peer.outdated;
+    return this.#ending !== undefined || this.#thrown !== undefined;
+  }
+
+  async #walk(): Promise<void> {
+    const { trees } = this.#deps;
+    const { peer, replication, scope } = this.#request;
+    const shared = this.#shared;
+    if (shared.length === 0) return;
+    const comparison = new Comparison({
+      partitions: shared.length,
+      groupSize: partitionsPerGroup,
+      leaves: leavesPerPartition,
+    });
+    while (!this.#isOver) {
+      const step = comparison.next();
+      if (step.kind === 'done') return;
+      if (step.kind === 'differ') {
+        await this.#compareLater(shared[step.partition] as PartitionId, step.leaves);
+        continue;
+      }
+      const { level } = step;
+      // The walk uses indexes into the list of shared partitions, while messages contain their numbers.
+      const parents = level === 3 ? step.parents.map((place) => shared[place] as number) : step.parents;
+      const theirs = await this.#peer.readTree(replication, level, parents);
+      this.#count();
+      if (theirs.kind === 'failed') return this.#end(theirs);
+      if (theirs.kind === 'not-ready') return this.#end({ kind: 'not-ready', where: 'there' });
+      // Under another map the two nodes share other partitions.
+      if (this.#isOver) return;
+      const own = trees.hashes(peer, replication, scope, level, parents);
+      if (own === undefined) return this.#end({ kind: 'not-ready', where: 'here' });
+      if (!comparison.told(own, theirs.hashes)) {
+        const message = `${theirs.hashes.length} bytes of hashes instead of ${own.length}`;
+        return this.#end({ kind: 'failed', why: 'malformed', message });
+      }
+      this.#counts.progress = comparison.progress;
+      this.#counts.partitionsCompared = Math.round(comparison.progress * shared.length);
+    }
+  }
+
+  /** Begins to compare the keys under leaves. Resolves when there is room for another partition. */
+  async #compareLater(partition: PartitionId, leaves: readonly number[]): Promise<void> {
+    while (this.#lanes.size >= lanesMax) await Promise.race(this.#lanes);
+    const lane = this.#compareKeys(partition, leaves)
+      .catch((error: unknown) => {
+        this.#thrown ??= { error };
+      })
+      .finally(() => this.#lanes.delete(lane));
+    this.#lanes.add(lane);
+  }
+
+  async #compareKeys(partition: PartitionId, leaves: readonly number[]): Promise<void> {
+    const difference = new ListingDifference();
+    let compared = 0;
+    while (!this.#isOver) {
+      const step = difference.next();
+      this.#counts.keysCompared += difference.compared - compared;
+      compared = difference.compared;
+      if (step.kind === 'done') return;
+      if (step.kind === 'differ') {
+        await this.#repair(step.keys, partition);
+        continue;
+      }
+      const page = await this.#page(step.side, partition, leaves, step.after ?? nothing);
+      this.#count();
+      if (page.kind === 'failed') return this.#end(page);
+      if (!difference.give(step.side, page.page)) {
+        return this.#end({ kind: 'failed', why: 'malformed', message: 'a listing that does not ascend' });
+      }
+    }
+  }
+
+  async #page(
+    side: 'own' | 'theirs',
+    partition: PartitionId,
+    leaves: readonly number[],
+    after: Uint8Array,
+  ): Promise<{ readonly kind: 'page'; readonly page: ListingPage } | Unanswered> {
+    const { replication } = this.#request;
+    const { env, trees } = this.#deps;
+    // Rare path, safe: the next page begins after the last key of this one, whatever it holds.
+    const limit = env.rarePath('comparison-page-of-one') ? 1 : pageKeys;
+    if (side === 'theirs') return await this.#peer.listLeaves(replication, partition, leaves, after, limit);
+    const own = await trees.leafEntries(replication, partition, leaves, after, limit);
+    return { kind: 'page', page: { entries: own.entries.map(listedKey), more: own.more } };
+  }
+
+  async #repair(keys: readonly Uint8Array[], partition: PartitionId | undefined): Promise<void> {
+    const { bucket } = this.#request;
+    const chosen = bucket === undefined ? keys : keys.filter((key) => bucketNameOf(key) === bucket);
+    let next = 0;
+    const worker = async (): Promise<void> => {
+      while (next < chosen.length && !this.#isOver)
+        await this.#repairKey(chosen[next++] as Uint8Array, partition);
+    };
+    const workers = Array.from({ length: Math.min(keysMax, chosen.length) }, worker);
+    // Waits for all of them before it throws an error, so that nothing continues after the caller has heard of it.
+    const results = await Promise.allSettled(workers);
+    for (const result of results) if (result.status === 'rejected') throw result.reason;
+  }
+
+  async #repairKey(recordKey: Uint8Array, partition: PartitionId | undefined): Promise<void> {
+    const { records, isAged, repairLater } = this.#deps;
+    const counts = this.#counts;
+    const { dryRun, handsOver } = this.#request;
+    const repairOne = dryRun ? lookAtKey : handsOver === true ? handOverKey : repairKey;
+    let repair: Awaited<ReturnType<typeof repairKey>>;
+    try {
+      const dependencies = { records, peer: this.#peer, isAged };
+      repair = await repairOne(dependencies, recordKey);
+    } catch (error) {
+      if (!(error instanceof MalformedError)) throw error;
+      // A record that cannot be decoded, or a key of no bucket. Two replicas cannot agree on it.
+      this.#leave(partition);
+      return;
+    } finally {
+      this.#count();
+    }
+    switch (repair.kind) {
+      case 'equal':
+        return;
+      case 'repaired':
+        counts.keysDiffering++;
+        if (!dryRun) counts.keysRepaired++;
+        return;
+      case 'damaged':
+        this.#leave(partition);
+        if (!dryRun) repairLater(recordKey);
+        return;
+      case 'failed':
+        if (repair.why !== 'refused') return this.#end(repair);
+        // The problem is this record and not the peer: it is too large to send, or the peer may not store it. Other keys can go on.
+        this.#leave(partition);
+        return;
+    }
+  }
+
+  /** Notes that the two nodes alone cannot repair a key of this partition. */
+  #leave(partition: PartitionId | undefined): void {
+    this.#counts.keysDiffering++;
+    this.#counts.keysLeft++;
+    if (partition !== undefined) this.#left.add(partition);
+  }
+
+  #end(ending: Ending): void {
+    this.#ending ??= ending;
+  }
+
+  #count(): void {
+    const { bytesSent, bytesReceived, calls } = this.#peer.traffic;
+    this.#counts.bytesExchanged = bytesSent + bytesReceived;
+    this.#counts.calls = calls;
+  }
+}
+
+const nothing = new Uint8Array(0);
+
+function listedKey({ recordKey, digest }: LeafEntry): { key: Uint8Array; digest: Uint8Array } {
+  return { key: recordKey, digest: digest === 'damaged' ? nothing : digest };
+}

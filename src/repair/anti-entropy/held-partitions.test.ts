@@ -1,0 +1,163 @@
+import { expect, test } from 'vitest';
+import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
+import {
+  partitions,
+  peers,
+  placeOf,
+  self,
+  settledLayout,
+  type TreeLayout,
+  TreeNode,
+} from '../../../test/support/services/tree-node.ts';
+import { partitionId } from '../../core/identity.ts';
+import { recordKeyOf } from '../../core/layout/record-key.ts';
+import { partitionOf } from '../../core/layout/token.ts';
+import { loadHash64 } from '../../env/xxhash.ts';
+
+const hash64 = await loadHash64();
+const synced = { sync: true };
+const allTrees = { from: Uint8Array.of(4), to: Uint8Array.of(5) };
+const everything = Array.from({ length: partitions }, (_, id) => partitionId(id));
+const [peer] = peers as [(typeof peers)[number]];
+
+/** This node holds the partitions of `held`, and all others hold everything. */
+function layoutOf(held: { now: readonly number[] }): TreeLayout {
+  const heldPartitions: TreeLayout['heldPartitions'] = (_, node) =>
+    node === self ? held.now.map(partitionId) : everything;
+  return { ...settledLayout(), heldPartitions, ownedPartitions: () => everything };
+}
+
+/** Records in every partition, also where this node holds none. */
+async function fill(node: TreeNode, from = 0): Promise<void> {
+  for (let key = from; key < from + 60; key++) await node.put(placeOf(key), `value ${key}`, synced);
+}
+
+async function expectTrue(node: TreeNode): Promise<void> {
+  await node.rest();
+  expect(node.leaves()).toEqual(await node.leavesOnDisk());
+  expect(node.repaired).toEqual([]);
+  expect(node.errors).toEqual([]);
+}
+
+async function storedCopies(engine: ControlledEngine): Promise<readonly number[]> {
+  const ids: number[] = [];
+  for await (const [key] of engine.entries(allTrees)) ids.push(key[2] as number);
+  return ids;
+}
+
+test('under a new map the trees of partitions that stay go on, new ones are read, and those that went are forgotten', async () => {
+  const engine = new ControlledEngine();
+  const held = { now: [0, 1] };
+  const node = await TreeNode.open(engine, { layout: layoutOf(held) });
+  await fill(node);
+  for (let look = 0; look < 2; look++) {
+    node.fire('store');
+    await node.rest();
+    await node.commit.flush();
+  }
+  expect(await storedCopies(engine)).toEqual([0, 1]);
+  const sharedBefore = node.trees.sharedPartitions(peer, 3, 'held');
+  expect(sharedBefore).toEqual([0, 1]);
+
+  held.now = [1, 2, 3];
+  node.trees.layoutChanged();
+  expect(node.trees.ready(3)).toBe(false);
+  expect(node.trees.progress).toMatchObject({ partitions: 3, unbuilt: 2, stored: 1 });
+  expect(node.trees.sharedPartitions(peer, 3, 'held')).toEqual([1, 2, 3]);
+  // While the new ones are read, writes go on.
+  await fill(node, 30);
+  await expectTrue(node);
+  expect(node.trees.progress.rebuilt).toBe(2);
+  await node.commit.flush();
+  expect(await storedCopies(engine)).toEqual([]);
+
+  // What was written to the first partition while nobody followed it is there when it comes back.
+  held.now = [0, 1, 2, 3];
+  node.trees.layoutChanged();
+  await expectTrue(node);
+  expect(node.trees.progress.rebuilt).toBe(3);
+});
+
+test('the comparisons of a change bring to a node nothing that it has handed over', async () => {
+  // Both held partition 1 before. The peer owns it no more.
+  const layout = layoutOf({ now: [0, 1] });
+  layout.ownedPartitions = (_, node) => (node === peer ? [0, 2, 3] : [0]).map(partitionId);
+  const node = await TreeNode.open(new ControlledEngine(), { layout });
+  expect(node.trees.sharedPartitions(peer, 3, 'held')).toEqual([0]);
+  expect(node.trees.sharedPartitions(peer, 3, 'held-by-peer')).toEqual([0]);
+  expect(node.trees.sharedPartitions(peer, 3, 'owned')).toEqual([0]);
+  layout.ownedPartitions = (_, node) => (node === peer ? [0, 1, 2, 3] : [0]).map(partitionId);
+  node.trees.layoutChanged();
+  expect(node.trees.sharedPartitions(peer, 3, 'held')).toEqual([0, 1]);
+  expect(node.trees.sharedPartitions(peer, 3, 'held-by-peer')).toEqual([0]);
+});
+
+test('a partition that comes, goes and comes while it is read has the right trees in the end', async () => {
+  const held = { now: [0] };
+  const node = await TreeNode.open(new ControlledEngine(), { layout: layoutOf(held) });
+  await fill(node);
+  for (const now of [[0, 1, 2], [2], [1, 2, 3]]) {
+    held.now = now;
+    node.trees.layoutChanged();
+    const { promise, resolve } = Promise.withResolvers<void>();
+    setImmediate(resolve);
+    await promise;
+    await node.put(placeOf(7), `value of ${now.join()}`, synced);
+  }
+  await expectTrue(node);
+  held.now = [];
+  node.trees.layoutChanged();
+  // Nothing to read in turn, and then there is again.
+  node.fire('rebuild');
+  held.now = [0, 1, 2, 3];
+  node.trees.layoutChanged();
+  await expectTrue(node);
+  const { rebuilt } = node.trees.progress;
+  node.fire('rebuild');
+  await node.rest();
+  expect(node.trees.progress.rebuilt).toBe(rebuilt + 1);
+});
+
+test('a new bucket has trees at once, and only partitions with older records of its name are read again', async () => {
+  const layout = layoutOf({ now: [0, 1, 2, 3] });
+  const engine = new ControlledEngine();
+  const node = await TreeNode.open(engine, { layout });
+  await fill(node);
+  await node.rest();
+  const { rebuilt } = node.trees.progress;
+  layout.buckets.set('one', { replication: 1 });
+  node.trees.layoutChanged();
+  expect(node.trees.replications).toEqual([1, 2, 3]);
+  await expectTrue(node);
+  expect(node.trees.progress.rebuilt).toBe(rebuilt);
+
+  // Left by a bucket of that name that was taken out of the configuration once.
+  const recordKey = recordKeyOf('old', new TextEncoder().encode('key'));
+  const partition = partitionOf(hash64(recordKey), partitions);
+  await node.records.write(partition, recordKey, new TextEncoder().encode('left'), synced);
+  layout.buckets.set('old', { replication: 2 });
+  node.trees.layoutChanged();
+  await expectTrue(node);
+  expect(node.trees.progress.rebuilt).toBe(rebuilt + 1);
+});
+
+test('the records of a bucket that was removed, or has another N, leave the trees that they were in', async () => {
+  const layout = layoutOf({ now: [0, 1, 2, 3] });
+  const engine = new ControlledEngine();
+  const node = await TreeNode.open(engine, { layout });
+  await fill(node);
+  await node.trees.stop();
+  const next = await TreeNode.open(engine, { layout });
+  expect(next.trees.progress.stored).toBe(partitions);
+  layout.buckets.set('two', { replication: 4 });
+  next.trees.layoutChanged();
+  expect(next.trees.replications).toEqual([3, 4]);
+  await expectTrue(next);
+  layout.buckets.delete('two');
+  next.trees.layoutChanged();
+  await expectTrue(next);
+  expect(next.trees.replications).toEqual([3]);
+  // Copies that were made under other rules would be taken for true if the rules came back.
+  await next.commit.flush();
+  expect(await storedCopies(engine)).toEqual([]);
+});

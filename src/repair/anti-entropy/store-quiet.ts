@@ -1,0 +1,38 @@
+/** Stores the trees of partitions that nobody writes to, so that these are not read again after the next start. */
+
+import type { Env } from '../../env/env.ts';
+import type { TreeStore } from '../../storage/stores/tree-store.ts';
+import { isQuiet } from './held-partition.ts';
+import type { HeldPartitions } from './held-partitions.ts';
+
+/** The most partitions whose trees are stored in one look: half a mebibyte. */
+const storedAtOnce = 1_024;
+const storedPerTick = 32;
+
+/** Stores the trees of partitions without a change since the look `before`. Rejects with EngineError. */
+export async function storeQuiet(
+  { env, store }: { readonly env: Pick<Env, 'timers'>; readonly store: TreeStore },
+  partitions: HeldPartitions,
+  before: number,
+  most: number = storedAtOnce,
+): Promise<void> {
+  const quiet = partitions.all.filter((held) => isQuiet(held, before)).slice(0, most);
+  if (quiet.some((held) => held.unsynced)) {
+    // Changes from here on mark their partition again.
+    for (const held of quiet) held.unsynced = false;
+    await store.flush();
+  }
+  const stored: Promise<void>[] = [];
+  for (const [at, held] of quiet.entries()) {
+    // Storing a thousand at once would delay clients.
+    if (at > 0 && at % storedPerTick === 0)
+      await new Promise<void>((resolve) => env.timers.endOfTick(resolve));
+    // The map may also have changed meanwhile.
+    if (held.unsynced || !isQuiet(held, before) || partitions.of(held.id) !== held) continue;
+    held.stored = true;
+    const put = store.put(held.id, held.trees, partitions.buckets.rules);
+    put.catch(() => undefined);
+    stored.push(put);
+  }
+  await Promise.all(stored);
+}

@@ -1,0 +1,153 @@
+/**
+ * Reads a partition from the disk and builds its trees again, while writes go on. The new trees count every write that was
+ * accepted by then: the records of one moment, the newest changes that were on their way to the disk at that moment, and
+ * everything that changed since.
+ */
+
+import { mapKeyOf } from '../../core/bytes.ts';
+import type { PartitionId } from '../../core/identity.ts';
+import type { Hash64 } from '../../core/layout/token.ts';
+import {
+  damagedDigest,
+  elementHash,
+  leafOf,
+  PartitionTree,
+  type TreeHash,
+} from '../../core/repair/merkle-tree.ts';
+import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import type { StoredRead } from '../../storage/stores/record-store.ts';
+
+/** The records as they are on the disk. `RecordStore` in production. */
+export interface ScannedRecords {
+  /** Whether there is no record at all. Rejects with EngineError. */
+  isEmpty(): Promise<boolean>;
+  /** In ascending order of record keys, after `after`. Shows the state at the first `next()`. Throws EngineError. */
+  entries(
+    partition: PartitionId,
+    after?: Uint8Array,
+  ): AsyncIterable<readonly [recordKey: Uint8Array, read: StoredRead]>;
+}
+
+/** A change that is on its way to the disk. */
+export interface UnstoredChange {
+  readonly place: { readonly recordKey: Uint8Array };
+  /** `undefined`: the record is being removed. */
+  readonly bytes: Uint8Array | undefined;
+}
+
+export interface TreeRebuildDependencies {
+  readonly records: ScannedRecords;
+  /** The newest change of every key of a partition that has a change on its way to the disk. */
+  readonly changesIn: (partition: PartitionId) => Iterable<UnstoredChange>;
+  readonly throttle: Throttle;
+  readonly hash64: Hash64;
+  /** The tree to which a record belongs. `undefined`: none, because its bucket does not exist. */
+  readonly treeOf: (recordKey: Uint8Array) => number | undefined;
+  /** Called for every record that is read. */
+  readonly onRead?: ((recordKey: Uint8Array, record: Uint8Array) => void) | undefined;
+}
+
+/** The number of keys that are read before the throttle is asked again. */
+const keysPerSlice = 256;
+/** The most damaged records of a partition that are remembered. */
+export const damagedMax = 100;
+
+/** The trees of one partition while they are built. */
+export class TreeRebuild {
+  readonly partition: PartitionId;
+  readonly trees: readonly PartitionTree[];
+  readonly #deps: TreeRebuildDependencies;
+  readonly #partitions: number;
+  #keys = 0;
+  readonly #damaged = new Set<string>();
+
+  constructor(
+    partition: PartitionId,
+    dependencies: TreeRebuildDependencies,
+    options: { readonly treeCount: number; readonly partitions: number },
+  ) {
+    this.partition = partition;
+    this.#deps = dependencies;
+    this.#partitions = options.partitions;
+    this.trees = Array.from({ length: options.treeCount }, () => new PartitionTree());
+  }
+
+  /** Records that were read. */
+  get keys(): number {
+    return this.#keys;
+  }
+
+  /** The keys of those among them that failed their checksum, by `mapKeyOf`, up to `damagedMax`. `undefined`: none did. */
+  get damaged(): ReadonlySet<string> | undefined {
+    return this.#damaged.size === 0 ? undefined : this.#damaged;
+  }
+
+  /**
+   * Reads everything. From the call on, the caller that keeps the trees must also toggle every change of the partition in
+   * `trees`. Resolves with false if `isStopped` said so. Rejects with EngineError.
+   */
+  async run(isStopped: () => boolean): Promise<boolean> {
+    const { records, throttle } = this.#deps;
+    const entries = records.entries(this.partition)[Symbol.asyncIterator]();
+    // The first call fixes the moment that the walk shows. The changes on their way to the disk are noted before anything else
+    // runs, because the walk may or may not include them.
+    let next = entries.next();
+    const unstored = this.#addUnstored();
+    let sliceKeys = 0;
+    let sliceBytes = 0;
+    try {
+      for (;;) {
+        const { done, value } = await next;
+        if (isStopped()) return false;
+        if (done === true) break;
+        const [recordKey, read] = value;
+        this.#keys++;
+        if (unstored.size === 0 || !unstored.has(mapKeyOf(recordKey))) this.#addStored(recordKey, read);
+        sliceKeys++;
+        sliceBytes += recordKey.length + (read.kind === 'found' ? read.record.length : 0);
+        if (sliceKeys === keysPerSlice) {
+          await throttle.take(sliceKeys, sliceBytes);
+          if (isStopped()) return false;
+          sliceKeys = 0;
+          sliceBytes = 0;
+        }
+        next = entries.next();
+      }
+    } finally {
+      await entries.return?.();
+    }
+    if (sliceKeys > 0) await throttle.take(sliceKeys, sliceBytes);
+    return !isStopped();
+  }
+
+  #addUnstored(): ReadonlySet<string> {
+    const names = new Set<string>();
+    for (const { place, bytes } of this.#deps.changesIn(this.partition)) {
+      names.add(mapKeyOf(place.recordKey));
+      if (bytes !== undefined) this.#add(place.recordKey, this.#deps.hash64(bytes));
+    }
+    return names;
+  }
+
+  #addStored(recordKey: Uint8Array, read: StoredRead): void {
+    switch (read.kind) {
+      case 'found':
+        this.#add(recordKey, this.#deps.hash64(read.record));
+        this.#deps.onRead?.(recordKey, read.record);
+        return;
+      case 'damaged':
+        if (this.#damaged.size < damagedMax) this.#damaged.add(mapKeyOf(recordKey));
+        this.#add(recordKey, damagedDigest);
+        return;
+      case 'absent':
+        return;
+    }
+  }
+
+  #add(recordKey: Uint8Array, digest: TreeHash): void {
+    const tree = this.#deps.treeOf(recordKey);
+    if (tree === undefined) return;
+    const token = this.#deps.hash64(recordKey);
+    this.trees[tree]?.toggle(leafOf(token, this.#partitions), elementHash(token, digest));
+  }
+}

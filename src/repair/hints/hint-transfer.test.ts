@@ -1,0 +1,110 @@
+import { expect, test, vi } from 'vitest';
+import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
+import { a, b, keep, openStore, written } from '../../../test/support/services/hinting-node.ts';
+import { systemEnv } from '../../env/system-env.ts';
+import { HintHandover } from './hint-transfer.ts';
+
+/** Hints for `a` and `b`. Only those for keys that begin with `due` have to go. */
+async function start(isDueLater = true) {
+  const env = new FakeEnv();
+  const store = await openStore();
+  const targets = { a: new Target(), b: new Target() };
+  const replaying = startReplay(store.hints, targets, { env });
+  const givenUp: string[] = [];
+  const handover = new HintHandover({
+    hints: store.hints,
+    replay: replaying.replay,
+    isDue: (recordKey) => Buffer.from(recordKey).toString().includes('due'),
+    isDueLater: () => isDueLater,
+    wallMicros: () => systemEnv().clock.wallMicros(),
+    onGivenUp: (target) => givenUp.push(target),
+  });
+  return {
+    store,
+    targets,
+    look: replaying.look,
+    handover,
+    givenUp,
+    left: () => handover.waitsFor(() => false),
+  };
+}
+
+test('hints that count are waited for until their targets have them, and only those that are due', async () => {
+  const { store, targets, look, handover, left } = await start();
+  const { record } = written(await store.write('other', 'v'));
+  await keep(store, 'due-later', record, { target: b });
+  expect(await left()).toBeUndefined();
+  await store.write('due', 'v');
+  targets.a.up = false;
+  targets.b.up = false;
+  expect(await left()).toBe(a);
+  targets.a.up = true;
+  await look();
+  expect(await left()).toBe(b);
+  targets.b.up = true;
+  await look();
+  expect(await left()).toBeUndefined();
+  handover.layoutChanged();
+  expect(await left()).toBeUndefined();
+});
+
+test('hints that are refused for a minute hold nothing up, and somebody is told once', async () => {
+  const { store, targets, look, handover, givenUp, left } = await start();
+  await store.write('due', 'v');
+  targets.a.answer = 'refused';
+  const passMinute = async (): Promise<void> => {
+    for (let i = 0; i < 120; i++) await look();
+  };
+  await look();
+  expect(await left()).toBe(a);
+  await passMinute();
+  for (let i = 0; i < 2; i++) expect([await left(), givenUp]).toEqual([undefined, ['a']]);
+  handover.layoutChanged();
+  await left();
+  expect(givenUp).toEqual(['a', 'a']);
+  // An unreachable target is no reason to leave its hints behind.
+  targets.a.answer = 'confirmed';
+  await passMinute();
+  await store.write('due', 'v');
+  targets.a.answer = 'unreachable';
+  handover.layoutChanged();
+  await passMinute();
+  expect(await left()).toBe(a);
+});
+
+test('a target that refused its hints and then went away is waited for', async () => {
+  const { store, targets, look, givenUp, left } = await start();
+  await store.write('due', 'v');
+  targets.a.answer = 'refused';
+  targets.b.up = false;
+  await look();
+  targets.a.up = false;
+  for (let i = 0; i < 120; i++) await look();
+  expect([await left(), givenUp]).toEqual([a, []]);
+});
+
+test('a hint that was passed is waited for once a write that counts was merged into it', async () => {
+  const { store, left } = await start();
+  const { record } = written(await store.write('other', 'v'));
+  for (const name of ['due-1', 'due-2', 'due-3']) await keep(store, name, record);
+  expect(await left()).toBeUndefined();
+  await keep(store, 'due-2', record, { counted: true });
+  for (let i = 0; i < 2; i++) expect(await left()).toBe(a);
+});
+
+test('hints that come while a change waits do not hold it up, unless the node leaves', async () => {
+  for (const [isDueLater, expected] of [
+    [false, undefined],
+    [true, a],
+  ] as const) {
+    const { store, handover, left } = await start(isDueLater);
+    expect(await left()).toBeUndefined();
+    const beganMicros = systemEnv().clock.wallMicros();
+    await vi.waitUntil(() => systemEnv().clock.wallMicros() > beganMicros);
+    await store.write('due', 'v');
+    expect(await left()).toBe(expected);
+    handover.layoutChanged();
+    expect(await left()).toBe(a);
+  }
+});

@@ -1,0 +1,77 @@
+/**
+ * Targets that have refused hints and taken none since. They are left alone for longer and longer, and a change of members stops
+ * waiting for their hints after a while.
+ */
+
+import type { NodeId } from '../../core/identity.ts';
+import type { Env } from '../../env/env.ts';
+import type { HintStore } from '../../storage/stores/hint-store.ts';
+
+export interface RefusingTargetsDependencies {
+  readonly hints: Pick<HintStore, 'targets'>;
+  readonly env: Pick<Env, 'clock'>;
+  readonly isUp: (node: NodeId) => boolean;
+}
+
+/** How many hints of a target were confirmed and refused in one run. */
+export interface RunResult {
+  readonly confirmed: number;
+  readonly refused: number;
+  /** Whether the target was up. Otherwise only other nodes were asked, for keys that they own now. */
+  readonly isUp: boolean;
+}
+
+/** The pauses between attempts grow up to this. */
+const pauseMsMax = 30_000;
+
+export class RefusingTargets {
+  readonly #deps: RefusingTargetsDependencies;
+  readonly #firstPauseMs: number;
+  readonly #pauses = new Map<NodeId, { readonly pauseMs: number; readonly untilMs: number }>();
+  /** Since when all hints of a target have been refused, and whether it was up the last time. */
+  readonly #refused = new Map<NodeId, { readonly sinceMs: number; readonly wasUp: boolean }>();
+
+  /** The first pause is twice `intervalMs`. */
+  constructor(dependencies: RefusingTargetsDependencies, intervalMs: number) {
+    this.#deps = dependencies;
+    this.#firstPauseMs = 2 * intervalMs;
+  }
+
+  /** Whether a target has to be left alone for now. */
+  isPaused(target: NodeId): boolean {
+    const pause = this.#pauses.get(target);
+    return pause !== undefined && this.#deps.env.clock.monotonicMs() < pause.untilMs;
+  }
+
+  /** How long none of a target's hints was taken while some were refused, in milliseconds. */
+  refusedMs(target: NodeId): number {
+    const refused = this.#refused.get(target);
+    return refused === undefined ? 0 : this.#deps.env.clock.monotonicMs() - refused.sinceMs;
+  }
+
+  /** Called from time to time. */
+  forgetAbsent(): void {
+    const { hints, isUp } = this.#deps;
+    for (const target of this.#pauses.keys()) {
+      // A target that comes back may have been repaired meanwhile, and may have missed more writes.
+      if (!hints.targets().has(target) || !isUp(target)) this.#pauses.delete(target);
+    }
+    for (const [target, { wasUp }] of this.#refused) {
+      // A target that is away refuses nothing. Nodes that own its keys now still may.
+      if (!hints.targets().has(target) || (wasUp && !isUp(target))) this.#refused.delete(target);
+    }
+  }
+
+  ended(target: NodeId, { confirmed, refused, isUp }: RunResult): void {
+    if (confirmed > 0) {
+      this.#pauses.delete(target);
+      this.#refused.delete(target);
+    } else if (refused > 0) {
+      const nowMs = this.#deps.env.clock.monotonicMs();
+      this.#refused.set(target, { sinceMs: this.#refused.get(target)?.sinceMs ?? nowMs, wasUp: isUp });
+      const lastMs = this.#pauses.get(target)?.pauseMs;
+      const pauseMs = lastMs === undefined ? this.#firstPauseMs : Math.min(pauseMsMax, 2 * lastMs);
+      this.#pauses.set(target, { pauseMs, untilMs: nowMs + pauseMs });
+    }
+  }
+}

@@ -1,0 +1,219 @@
+import { crc32 } from 'node:zlib';
+import { expect, test } from 'vitest';
+import { encodeRecord } from '../../core/causality/record-codec.ts';
+import { nextReplicaId, nodeId, partitionId, replicaId } from '../../core/identity.ts';
+import type { Placement } from '../../core/layout/placement.ts';
+import { type HintedPlace, TombstoneJudge, type TombstoneJudgeDependencies } from './tombstone-policy.ts';
+
+const [self, home, stranger] = [1, 2, 3];
+const place: HintedPlace = {
+  recordKey: Uint8Array.of(1),
+  partition: partitionId(0),
+  bucket: { replication: 2, conflictPolicy: 'siblings' },
+};
+const lastWriteWins: HintedPlace = {
+  ...place,
+  bucket: { ...place.bucket, conflictPolicy: 'last-write-wins' },
+};
+
+/** Node `a` with the store 1, and `b` with 2, are the homes; the store 3 is of another member. */
+const judge = new TombstoneJudge(
+  {
+    self: nodeId('a'),
+    replicaId: self,
+    buckets: new Map(),
+    placementFor: () => ({ homes: () => [nodeId('a'), nodeId('b')] }) as unknown as Placement,
+    log: { isElsewhere: (id: number, homes: readonly string[]) => id === stranger && homes.join() === 'b' },
+    isSettled: ({ epoch }: { readonly epoch: number }) => epoch < 3,
+  } as unknown as TombstoneJudgeDependencies,
+  { partitions: 1, graceMs: 1_000 },
+);
+
+const writtenAt = 5_000;
+const collected = { mark: 1, diedMicros: writtenAt - 1 };
+const collectedLater = { mark: 1, diedMicros: writtenAt };
+
+/** A version of each store, which have seen one write of this node. */
+function recordOf(...stores: readonly number[]): Uint8Array {
+  return recordUnder(3, ...stores);
+}
+
+function recordUnder(epoch: number, ...stores: readonly number[]): Uint8Array {
+  const dots = stores.map((id) => ({ replica: replicaId(id), epoch, counter: 1 }));
+  const seen = { replica: replicaId(self), epoch: 1, counter: 1 };
+  const versions = dots.map((dot) => ({
+    dot,
+    clock: [seen],
+    value: Uint8Array.of(7),
+    writtenAt,
+    expiresAt: undefined,
+    requestId: undefined,
+  }));
+  return encodeRecord({ clock: [seen, ...dots], versions }, crc32);
+}
+
+function deletionBy(id: number): Uint8Array {
+  const dot = { replica: replicaId(id), epoch: 1, counter: 1 };
+  const version = {
+    dot,
+    clock: [],
+    value: undefined,
+    writtenAt,
+    expiresAt: undefined,
+    requestId: undefined,
+  };
+  return encodeRecord({ clock: [dot], versions: [version] }, crc32);
+}
+
+test('a late hint may be taken where all that was collected died before it was written, and where no clock can have lied', () => {
+  expect(judge.outlives(place, recordOf(stranger), collected)).toBe(true);
+  expect(judge.outlives(place, recordOf(stranger), collectedLater)).toBe(false);
+  // Of a store that was a home once, when deletions of its writes were collected.
+  expect(judge.outlives(place, recordUnder(2, stranger), collected)).toBe(false);
+  for (const made of [[self], [home], [home, stranger]]) {
+    expect(judge.outlives(place, recordOf(...made), collected)).toBe(false);
+    expect(judge.outlives(lastWriteWins, recordOf(...made), collected)).toBe(true);
+    expect(judge.outlives(lastWriteWins, recordOf(...made), collectedLater)).toBe(false);
+  }
+});
+
+test('a deletion of this store is collected whatever its epochs are named by, and whoever has not greeted yet', () => {
+  const compared = {
+    confirmedBeforeMs: 1e9,
+    collectableBeforeMs: 1e9,
+    deletableBeforeMs: 1e9,
+    collectedMark: 1,
+  };
+  let isStrangerSettled = false;
+  const alone = new TombstoneJudge(
+    {
+      self: nodeId('a'),
+      replicaId: self,
+      placementFor: () => ({ homes: () => [nodeId('a'), nodeId('b')] }) as unknown as Placement,
+      buckets: new Map(),
+      ownersChange: () => false,
+      log: { of: () => compared, mayBeElsewhere: () => true },
+      isSettled: () => isStrangerSettled,
+      store: { arrivedAtMs: () => 1 },
+      runningMs: () => 1e9,
+      hybridMicros: () => 1e12,
+    } as unknown as TombstoneJudgeDependencies,
+    { partitions: 1, graceMs: 1_000 },
+  );
+  expect(alone.stateOf(place, deletionBy(self)).kind).toBe('deletable');
+  expect(alone.stateOf(place, deletionBy(nextReplicaId(self))).kind).toBe('deletable');
+  expect(alone.stateOf(place, deletionBy(stranger)).kind).toBe('waiting');
+  // That store was a home when it made the deletion, or has handed its hints over since.
+  isStrangerSettled = true;
+  expect(alone.stateOf(place, deletionBy(stranger)).kind).toBe('deletable');
+});
+
+test('a deletion is overdue until its other homes have been compared with, and no longer', () => {
+  const arrivedAtMs = 5_000;
+  let confirmedBeforeMs: number | undefined;
+  const waiting = new TombstoneJudge(
+    {
+      self: nodeId('a'),
+      replicaId: self,
+      placementFor: () => ({ homes: () => [nodeId('a'), nodeId('b')] }) as unknown as Placement,
+      // An earlier comparison is relied on, and says nothing of what came after it.
+      buckets: new Map(),
+      ownersChange: () => false,
+      log: {
+        of: () => ({ confirmedBeforeMs, collectableBeforeMs: 1, deletableBeforeMs: 1, collectedMark: 1 }),
+        mayBeElsewhere: () => false,
+      },
+      store: { arrivedAtMs: () => arrivedAtMs },
+      runningMs: () => arrivedAtMs + 2_001,
+      hybridMicros: () => 1e12,
+    } as unknown as TombstoneJudgeDependencies,
+    { partitions: 1, graceMs: 1_000 },
+  );
+  const stateAfter = (comparedMs: number | undefined): unknown => {
+    confirmedBeforeMs = comparedMs;
+    return waiting.stateOf(place, deletionBy(self));
+  };
+  expect(stateAfter(undefined)).toEqual({ kind: 'waiting', overdue: true });
+  expect(stateAfter(arrivedAtMs)).toEqual({ kind: 'waiting', overdue: true });
+  expect(stateAfter(arrivedAtMs + 1)).toEqual({ kind: 'waiting', overdue: false });
+});
+
+test('while owners change nothing is aged or collectable, and a new map gives the other homes time to be compared with', () => {
+  let step: 'both' | undefined;
+  let compared: number | undefined = 90_000;
+  const nowMs = 100_000;
+  const buckets = new Map([['default', { replication: 2 }]]);
+  const changing = new TombstoneJudge(
+    {
+      self: nodeId('a'),
+      replicaId: self,
+      placementFor: () => ({ homes: () => [nodeId('a'), nodeId('b')] }) as unknown as Placement,
+      ownersChange: () => step !== undefined,
+      buckets,
+      hash64: () => ({ high: 0, low: 0 }),
+      log: {
+        of: () => ({
+          confirmedBeforeMs: compared,
+          collectableBeforeMs: compared,
+          deletableBeforeMs: compared,
+          collectedMark: 1,
+        }),
+        mayBeElsewhere: () => false,
+      },
+      store: { arrivedAtMs: () => 1 },
+      runningMs: () => nowMs,
+      hybridMicros: () => 1e12,
+    } as unknown as TombstoneJudgeDependencies,
+    { partitions: 1, graceMs: 1_000 },
+  );
+  const recordKey = new TextEncoder().encode('default\0key');
+  const says = (): readonly unknown[] => [
+    changing.isAged(recordKey, deletionBy(self)),
+    changing.isCollectable(place, deletionBy(self)),
+    changing.stateOf(place, deletionBy(self)).kind,
+  ];
+  expect(says()).toEqual([true, true, 'deletable']);
+  step = 'both';
+  expect(says()).toEqual([false, false, 'waiting']);
+  step = undefined;
+  expect(says()).toEqual([true, true, 'deletable']);
+
+  // What lies there of a bucket that was removed once was not part of any comparison until the bucket came back.
+  const left = { ...place, recordKey: new TextEncoder().encode('again\0key') };
+  buckets.set('again', { replication: 2 });
+  changing.layoutChanged({ areOwnersNew: false });
+  expect(changing.stateOf(left, deletionBy(self)).kind).toBe('waiting');
+  expect(says()).toEqual([true, true, 'deletable']);
+
+  compared = undefined;
+  expect(changing.stateOf(place, deletionBy(self))).toEqual({ kind: 'waiting', overdue: true });
+  changing.layoutChanged({ areOwnersNew: false });
+  expect(changing.stateOf(place, deletionBy(self))).toEqual({ kind: 'waiting', overdue: true });
+  changing.layoutChanged({ areOwnersNew: true });
+  expect(changing.stateOf(place, deletionBy(self))).toEqual({ kind: 'waiting', overdue: false });
+});
+
+test('deletions that wait for a slow disk are not all looked up again for each further one', () => {
+  let lookups = 0;
+  const busy = new TombstoneJudge(
+    {
+      buckets: new Map(),
+      store: { put: async () => undefined },
+      runningMs: () => 0,
+      isPending: () => {
+        lookups++;
+        return true;
+      },
+    } as unknown as TombstoneJudgeDependencies,
+    { partitions: 1, graceMs: 1_000 },
+  );
+  const count = 10_000;
+  const deletion = deletionBy(self);
+  for (let i = 0; i < count; i++)
+    busy.changed(
+      { recordKey: new TextEncoder().encode(`default\0${i}`), partition: place.partition },
+      undefined,
+      deletion,
+    );
+  expect(lookups).toBeLessThan(2 * count);
+});

@@ -1,0 +1,137 @@
+import { crc32 } from 'node:zlib';
+import { expect, test } from 'vitest';
+import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
+import { partitionId } from '../core/identity.ts';
+import { absentSince } from '../core/linearizable/linearizable-record.ts';
+import { encodeAgreedRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import type { AskedKey } from '../core/linearizable/owner-query.ts';
+import { noPromise } from '../core/linearizable/partition-promise.ts';
+import { stampOf } from '../core/linearizable/stamp.ts';
+import { systemEnv } from '../env/system-env.ts';
+import { GroupCommit } from '../storage/engines/group-commit.ts';
+import { linearizableFormat } from '../storage/stores/identity-format.ts';
+import { openPromiseStore } from '../storage/stores/promise-store.ts';
+import { RecordStore } from '../storage/stores/record-store.ts';
+import { AgreedRecords } from './linearizable-records.ts';
+import { type NewestRecord, PendingRecords } from './pending-records.ts';
+import { RecordCache } from './record-cache.ts';
+
+/** An owner with an empty store. */
+async function openOwner(roundsFrom: () => number = () => 0): Promise<AgreedRecords> {
+  const engine = new ControlledEngine();
+  const env = systemEnv();
+  const shared = { engine, crc32, env, commit: new GroupCommit({ engine, env }) };
+  const changes = { changed: () => undefined, isWalked: () => false };
+  const pending = new PendingRecords(new RecordStore(shared), changes, new RecordCache(1_000));
+  const promises = await openPromiseStore(shared, linearizableFormat);
+  return new AgreedRecords({ pending, promises, crc32, roundsFrom, ageMs: () => 0, startedAtMicros: 1 });
+}
+
+const keyOf = (name: string): AskedKey => ({
+  ...{ recordKey: Buffer.from(`locks\0${name}`), replication: 3, partition: partitionId(1) },
+});
+
+/** A record that a leader wrote in this round. */
+function recordOf(round: number, counter = 1): Uint8Array {
+  const stamp = stampOf(round, counter);
+  return encodeAgreedRecord({ ...absentSince(0), stamp, revision: stamp, value: Uint8Array.of(1) }, crc32);
+}
+
+test('an empty store copies keys of all rounds, in any order', async () => {
+  const owner = await openOwner();
+  const rounds = [5, 3, 7, 1];
+  for (const round of rounds) {
+    const { outcome, stored } = owner.take(keyOf(`k${round}`), recordOf(round));
+    expect(outcome).toBe('stored');
+    await stored;
+  }
+  for (const round of rounds)
+    expect(owner.own(keyOf(`k${round}`))).toMatchObject({ stamp: stampOf(round, 1) });
+});
+
+test('a copy obeys the promise', async () => {
+  const owner = await openOwner();
+  owner.promise(keyOf(''), { kind: 'promise', round: 5, leader: { store: 1, process: 1 } });
+  expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('refused');
+  expect(owner.take(keyOf('k'), recordOf(5)).outcome).toBe('stored');
+  expect(owner.take(keyOf('k'), recordOf(5)).outcome).toBe('known');
+});
+
+test('a new store copies older records when all leaders that it has promised anything are gone', async () => {
+  let roundsFrom = 0;
+  const owner = await openOwner(() => roundsFrom);
+  owner.promise(keyOf(''), { kind: 'promise', round: 5, leader: { store: 1, process: 1 } });
+  expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('refused');
+  // Most owners have lost their disks since.
+  roundsFrom = 100;
+  expect(owner.take(keyOf('k'), recordOf(4)).outcome).toBe('stored');
+});
+
+test('a leader hears of the later round of a record that was copied, and does not take its write for stored', async () => {
+  const owner = await openOwner();
+  const key = keyOf('k');
+  const leader = { store: 1, process: 1 };
+  await owner.promise(key, { kind: 'promise', round: 4, leader }).stored;
+  await owner.take(key, recordOf(5)).stored;
+  const refused = { kind: 'refused', round: 5, leader: undefined };
+  expect(owner.answer(key, { kind: 'store', record: recordOf(4), mends: 0 }).outcome).toEqual(refused);
+  expect(owner.answer(key, { kind: 'show', round: 4, isStampEnough: true }).outcome).toEqual(refused);
+  // Of other keys it is still the leader.
+  expect(owner.answer(keyOf('other'), { kind: 'store', record: recordOf(4), mends: 0 }).outcome.kind).toBe(
+    'done',
+  );
+  const late = owner.answer(key, { kind: 'store', record: recordOf(3), mends: 0 }).outcome;
+  expect(late).toEqual(refused);
+  const other = owner.answer(keyOf('other'), { kind: 'store', record: recordOf(3), mends: 0 }).outcome;
+  expect(other).toEqual({ kind: 'refused', round: 4, leader });
+});
+
+/** An owner whose disk can be read again after it has failed for a moment. */
+function ownerAfterReadErrors() {
+  const held = new Map<string, NewestRecord>();
+  let isFailing = false;
+  const nameOf = ({ recordKey }: Pick<AskedKey, 'recordKey'>): string => Buffer.from(recordKey).toString();
+  const owner = new AgreedRecords({
+    pending: {
+      newest: (key) =>
+        isFailing ? { kind: 'damaged' } : (held.get(nameOf(key)) ?? { kind: 'absent', stored: undefined }),
+      write: async (key, _before, bytes) =>
+        void held.set(nameOf(key), { kind: 'found', bytes, stored: undefined }),
+      take: async () => {},
+    },
+    promises: { get: () => noPromise, storing: () => undefined, put: async () => {} },
+    ...{ crc32, roundsFrom: () => 0, ageMs: () => 0, startedAtMicros: 1 },
+  });
+  const store = (name: string, counter: number) =>
+    owner.answer(keyOf(name), { kind: 'store', record: recordOf(1, counter), mends: 0 }).outcome;
+  const whileFailing = <Result>(act: () => Result): Result => {
+    isFailing = true;
+    const result = act();
+    isFailing = false;
+    return result;
+  };
+  return { owner, store, whileFailing };
+}
+
+test('a leader whose disk has failed for a moment does not take a copy for its newest record', () => {
+  const { owner, store, whileFailing } = ownerAfterReadErrors();
+  store('k', 1);
+  const first = whileFailing(() => [store('k', 2), store('k', 3)]);
+  expect(first).toEqual([2, 2].map((damage) => ({ kind: 'damaged', damage })));
+  // Another owner has missed the last write, and sends what it has.
+  expect(owner.take(keyOf('k'), recordOf(1, 2)).outcome).toBe('stored');
+  expect(owner.own(keyOf('k'))).toBeUndefined();
+  // What was written to repair the first damage must not replace the copy.
+  expect(whileFailing(() => store('k', 4))).toEqual({ kind: 'damaged', damage: 3 });
+  store('k', 5);
+  expect(owner.own(keyOf('k'))).toMatchObject({ stamp: stampOf(1, 5) });
+});
+
+test('and relies on none of its records if more have failed than it remembers', () => {
+  const { owner, store, whileFailing } = ownerAfterReadErrors();
+  store('0', 1);
+  whileFailing(() => {
+    for (let i = 0; i <= 10_000; i++) store(`${i}`, 2);
+  });
+  expect(owner.own(keyOf('0'))).toBeUndefined();
+});

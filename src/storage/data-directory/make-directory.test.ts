@@ -1,0 +1,74 @@
+import { mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Worker } from 'node:worker_threads';
+import { afterAll, expect, test } from 'vitest';
+import { engineError } from '../engines/engine-failure.ts';
+import { makeDirectory } from './make-directory.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'kindred-make-directory-'));
+afterAll(() => rmSync(folder, { recursive: true }));
+
+test('what is missing of a path is made, and what is there is left alone', () => {
+  const path = join(folder, 'a/b/c');
+  makeDirectory(path);
+  makeDirectory(path);
+  expect(statSync(path).isDirectory()).toBe(true);
+});
+
+test.runIf(process.platform === 'linux')(
+  'a parent that takes no children is an error, and no endless loop',
+  () => {
+    expect(() => makeDirectory('/proc/kindred/data')).toThrow(/ENOENT|EACCES|EPERM/);
+  },
+);
+
+test('a file is no directory', () => {
+  writeFileSync(join(folder, 'file'), '');
+  expect(() => makeDirectory(join(folder, 'file/data'))).toThrow('EEXIST');
+  expect(() => makeDirectory(join(folder, 'file'))).toThrow('EEXIST');
+});
+
+test('a link to a disk that is not mounted is named, with where it leads', () => {
+  const link = join(folder, 'link');
+  symlinkSync('/nowhere/kindred', link);
+  const problem = `${link} is a link to /nowhere/kindred, which does not exist`;
+  expect(() => makeDirectory(link)).toThrow(problem);
+  expect(() => makeDirectory(join(link, 'n1'))).toThrow(problem);
+  const error = catching(() => makeDirectory(link));
+  expect(engineError(error, 'locking', link).message).toMatch(/Mount the disk that the link leads to/);
+});
+
+function catching(action: () => void): unknown {
+  try {
+    action();
+  } catch (error) {
+    return error;
+  }
+  return undefined;
+}
+
+/** In each round all workers begin together. */
+const maker = `
+  const { parentPort, workerData } = require('node:worker_threads');
+  const { begun, folder, name, workers, rounds } = workerData;
+  const counter = new Int32Array(begun);
+  import(${JSON.stringify(join(import.meta.dirname, 'make-directory.ts'))}).then(({ makeDirectory }) => {
+    for (let round = 0; round < rounds; round++) {
+      Atomics.add(counter, 0, 1);
+      while (Atomics.load(counter, 0) < (round + 1) * workers);
+      makeDirectory(folder + '/common-' + round + '/' + name);
+    }
+    parentPort.postMessage('made');
+  });
+`;
+
+test('nodes that start together make their common parent', async () => {
+  const begun = new SharedArrayBuffer(4);
+  const made = ['n1', 'n2'].map((name) => {
+    const workerData = { begun, folder, name, workers: 2, rounds: 200 };
+    const worker = new Worker(maker, { eval: true, workerData });
+    return new Promise((resolve, reject) => worker.once('message', resolve).once('error', reject));
+  });
+  expect(await Promise.all(made)).toEqual(['made', 'made']);
+});

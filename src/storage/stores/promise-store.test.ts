@@ -1,0 +1,66 @@
+import { expect, test } from 'vitest';
+import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
+import { nodeId, partitionId } from '../../core/identity.ts';
+import { systemEnv } from '../../env/system-env.ts';
+import { type DataStore, openDataStore } from '../data-store.ts';
+import { linearizableFormat } from './identity-format.ts';
+
+/** What a test looks at stays there. */
+class KeptEngine extends ControlledEngine {
+  override close(): Promise<void> {
+    return Promise.resolve();
+  }
+}
+
+function open(engine: KeptEngine): Promise<DataStore> {
+  return openDataStore(
+    { env: systemEnv(), openEngine: async () => engine, onCommit: () => {} },
+    {
+      kind: 'memory',
+      path: '/data/n1',
+      integrityCheck: 'full',
+      clusterId: 'blue',
+      nodeId: nodeId('n1'),
+      partitionCount: 64,
+      hintBytesMax: 1_000,
+    },
+  );
+}
+
+const place = { replication: 3, partition: partitionId(7) };
+const promise = { round: 5, leader: { store: 9, process: 1_700_000_000_000_000 }, floor: 3 };
+
+/** Where the promise lies: these bytes may not change. */
+const engineKey = Uint8Array.of(8, 3, 0, 7);
+
+test('a promise is there after a restart, and gone when the node has handed the partition over', async () => {
+  const engine = new KeptEngine();
+  const store = await open(engine);
+  await store.identity.raiseFormat(linearizableFormat);
+  expect(store.promises.get(place).round).toBe(0);
+  const storing = store.promises.put(place, promise);
+  expect(store.promises.get(place)).toEqual(promise);
+  expect(store.promises.storing(place)).toBeDefined();
+  await storing;
+  expect(store.promises.storing(place)).toBeUndefined();
+  const again = await open(engine);
+  expect(again.promises.get(place)).toEqual(promise);
+  expect([...again.promises.partitionsOf(3)]).toEqual([7]);
+  expect([...again.promises.partitionsOf(2)]).toEqual([]);
+  await again.promises.remove(place);
+  expect(engine.get(engineKey)).toBeUndefined();
+});
+
+test('a store whose promise has rotted has forgotten it, so it votes no more under its replica id', async () => {
+  const engine = new KeptEngine();
+  const store = await open(engine);
+  await store.identity.raiseFormat(linearizableFormat);
+  await store.promises.put(place, promise);
+  const value = new Uint8Array(engine.get(engineKey) ?? []);
+  value[3] = (value[3] ?? 0) ^ 1;
+  await engine.write([{ kind: 'put', key: engineKey, value }], { sync: true });
+  const again = await open(engine);
+  expect(again.identity.replicaId).not.toBe(store.identity.replicaId);
+  expect(again.promises.get(place).round).toBe(0);
+  expect((await open(engine)).identity.replicaId).toBe(again.identity.replicaId);
+});

@@ -1,0 +1,158 @@
+/**
+ * Who exchanges anything with whom in the model of tombstones. Stores greet each other first, and judge whether the other one may come back as it
+ * is: one that is outdated begins anew with an empty disk, and one that was set back takes another id.
+ */
+
+import type { GreetingStore, StoreProcess } from '../../src/core/membership/store-process.ts';
+import { stillHolds } from '../../src/core/repair/peer-exchanges.ts';
+import type { SeededRandom } from '../support/fakes/seeded-random.ts';
+import type { CollectionRules } from './collection-rules.ts';
+import { type Disk, isEarlier, type Node, names, pair } from './collection-stores.ts';
+
+export interface StoreGreetingsDependencies {
+  readonly nodes: readonly Node[];
+  readonly random: SeededRandom;
+  readonly rules: CollectionRules;
+  readonly trace: ((line: string) => void) | undefined;
+  readonly nowMs: () => number;
+  /** What others have begun with the former process of the node is over. */
+  readonly onStart: (node: Node) => void;
+}
+
+export class StoreGreetings {
+  /** How often a store was found to be outdated. */
+  outdated = 0;
+  readonly #deps: StoreGreetingsDependencies;
+  readonly #cut = new Set<string>();
+  #ids = 100;
+  #generations = 0;
+
+  constructor(dependencies: StoreGreetingsDependencies) {
+    this.#deps = dependencies;
+  }
+
+  runs(node: Node): boolean {
+    return node.up && this.#deps.nowMs() >= node.stillUntilMs;
+  }
+
+  /** The node hears the newest mark of its peer. */
+  hear(node: Node, peer: Node): void {
+    if (peer === node || !this.talk(node, peer)) return;
+    node.heard.set(peer.index, { process: peer.process, mark: peer.disk.mark });
+  }
+
+  cutOrHeal(one: Node, other: Node): void {
+    const name = pair(one, other);
+    if (this.#cut.has(name)) this.#cut.delete(name);
+    else if (one !== other) this.#cut.add(name);
+  }
+
+  healAll(): void {
+    this.#cut.clear();
+  }
+
+  emptyDisk(): Disk {
+    return {
+      replica: ++this.#ids,
+      former: undefined,
+      born: Number.POSITIVE_INFINITY,
+      mark: 0,
+      runningMs: 0,
+      epoch: 0,
+      record: undefined,
+      entry: undefined,
+      comparisons: new Map(),
+      fences: new Map(),
+      hints: [],
+      collectedMark: 0,
+    };
+  }
+
+  newProcess(disk: Disk): StoreProcess {
+    return { replicaId: disk.replica, generation: ++this.#generations, openedAtMark: disk.mark };
+  }
+
+  start(node: Node): void {
+    node.up = true;
+    node.stillUntilMs = 0;
+    node.friends.clear();
+    node.latest.clear();
+    node.heard.clear();
+    for (const other of this.#deps.nodes) other.friends.delete(node.index);
+    this.#deps.onStart(node);
+    node.process = this.newProcess(node.disk);
+    let latestMs = 0;
+    for (const [peer, kept] of node.disk.comparisons) {
+      const last = kept.ripening.at(-1) ?? kept.relied.at(-1);
+      if (last !== undefined) {
+        node.latest.set(peer, last);
+        node.heard.set(peer, { process: last.process, mark: last.peerMark });
+      }
+      for (const each of kept.ripening) latestMs = Math.max(latestMs, each.endedAtMs, each.ownMarkAtMs);
+      for (const each of kept.relied) latestMs = Math.max(latestMs, each.reliedAtMs);
+    }
+    node.disk.runningMs = Math.max(node.disk.runningMs - this.#deps.random.below(20), latestMs);
+  }
+
+  #greeting(node: Node): GreetingStore {
+    const { former } = node.disk;
+    return { ...node.process, formerReplicaId: former?.replicaId ?? 0, formerMark: former?.mark ?? 0 };
+  }
+
+  /** Whether the two exchange anything now. The first time they greet, and judge each other. */
+  talk(one: Node, other: Node): boolean {
+    if (!this.runs(one) || !this.runs(other) || this.#cut.has(pair(one, other))) return false;
+    if (!one.friends.has(other.index) || !other.friends.has(one.index)) {
+      if (!this.#judge(one, other) || !this.#judge(other, one)) return false;
+      one.friends.add(other.index);
+      other.friends.add(one.index);
+      for (const node of [one, other]) {
+        if (node.friends.size < 2) continue;
+        node.disk.former = undefined;
+        node.unproven = false;
+      }
+    }
+    if (!this.#deps.rules.waitsForJudges) return true;
+    return one.disk.former === undefined && other.disk.former === undefined;
+  }
+
+  /** What `judge` makes of the greeting of `node`: false if it is refused, and what becomes of it then. */
+  #judge(judge: Node, node: Node): boolean {
+    const greeting = this.#greeting(node);
+    const relied = judge.disk.comparisons.get(node.index)?.relied.at(-1);
+    const ofNode = relied === undefined ? undefined : { process: relied.process, mark: relied.peerMark };
+    if (this.#deps.rules.outdated(greeting, (id) => judge.disk.fences.get(id), ofNode)) {
+      this.#deps.trace?.(`${names[judge.index]} finds ${names[node.index]} outdated: it comes back empty`);
+      this.outdated++;
+      node.disk = this.emptyDisk();
+      node.older = [];
+      this.start(node);
+      return false;
+    }
+    const heard = judge.heard.get(node.index);
+    const known = judge.disk.comparisons.get(node.index)?.ripening.at(-1);
+    const isSetBack =
+      (heard !== undefined && isEarlier(greeting, heard.process, heard.mark)) ||
+      (known !== undefined && isEarlier(greeting, known.process, known.peerMark));
+    if (isSetBack) {
+      this.#deps.trace?.(`${names[judge.index]} finds ${names[node.index]} set back: it takes another id`);
+      this.takeNewId(node);
+      this.start(node);
+      return false;
+    }
+    const latest = judge.latest.get(node.index);
+    const { stillValid } = this.#deps.rules;
+    if (latest !== undefined && !stillHolds(latest, greeting)) {
+      const asKept = { ripening: [{ ...latest, ownMark: 0, ownMarkAtMs: 0 }], relied: [] };
+      if (stillValid(asKept, greeting).ripening.length === 0) judge.latest.delete(node.index);
+    }
+    const kept = judge.disk.comparisons.get(node.index);
+    if (kept !== undefined) judge.disk.comparisons.set(node.index, stillValid(kept, greeting));
+    return true;
+  }
+
+  takeNewId(node: Node): void {
+    node.disk.former ??= { replicaId: node.disk.replica, mark: node.disk.mark };
+    node.disk.replica = ++this.#ids;
+  }
+}

@@ -1,0 +1,93 @@
+/** What nodes do for the key when no client asks. */
+
+import type { AgreedRecord } from '../../../src/core/linearizable/linearizable-record.ts';
+import {
+  collectDeletion,
+  handOverKey,
+  isCollectable,
+  repairRecord,
+  rewriteRecord,
+} from '../../../src/core/linearizable/key-maintenance.ts';
+import type { Leadership } from '../../../src/core/linearizable/leadership.ts';
+import { allOwners } from '../../../src/core/linearizable/owner-groups.ts';
+import type { Clients } from './clients.ts';
+import { lead } from './leader.ts';
+import type { Message, Node, World } from './world.ts';
+
+/** The leader collects the key if it is deleted. */
+export function collect(world: World, node: Node, clients: Clients): void {
+  if (node.lead === undefined) return;
+  const mayCollect = (present: Leadership, deletion: AgreedRecord): boolean => {
+    const isLater =
+      isCollectable(deletion, present) ||
+      (world.bug === 'collected-in-its-own-round' && deletion.stamp !== 0 && deletion.value === undefined);
+    const isSettled = world.layoutOf(node).step === 'settled' || world.bug === 'collection-goes-on';
+    return isLater && isSettled && !clients.hasWritesUnderWay;
+  };
+  lead(
+    world,
+    node,
+    (present, key) => collectDeletion(present, key, (deletion) => mayCollect(present, deletion)),
+    () => undefined,
+  );
+}
+
+/** While two groups of owners decide, the node makes sure that both hold the key. */
+export function handOver(world: World, node: Node): void {
+  const { number, step } = world.layoutOf(node);
+  if (step !== 'both') return;
+  if (world.bug === 'switch-without-a-sweep') {
+    world.swept = number;
+    return;
+  }
+  lead(world, node, handOverKey, (isDone) => {
+    if (isDone === true && world.layoutOf(node).number === number) world.swept = number;
+  });
+}
+
+/** An owner sends its record to another, as repairs and hints do. */
+export function repair(world: World, node: Node, to: Node): void {
+  const { record, layout } = node.held;
+  if (record === undefined) return;
+  world.send({
+    ...{ kind: 'call', from: node, process: node.process, to, store: to.held.store, layout },
+    ...{
+      call: { kind: 'copy', stamp: record.stamp, roundsFrom: 0 },
+      record,
+      wait: undefined,
+      isForced: false,
+    },
+  });
+}
+
+/** The leader looks whether an owner lacks the record. It does not ask next owners that only copy, and writes it again for them. */
+export function repairAll(world: World, node: Node): void {
+  if (node.lead === undefined) return;
+  const isCopying = world.layoutOf(node).step === 'copy';
+  lead(world, node, isCopying ? (led, key) => rewriteRecord(led, key) : repairRecord, () => undefined);
+}
+
+/** An owner that the node knows, or one that copies what they hold. */
+export function anyOwner(world: World, node: Node): Node | undefined {
+  const { step, groups } = world.layoutOf(node);
+  if (step === 'copy' && world.random.percent(50)) return world.nodes[world.random.pick(world.wanted)];
+  return world.nodeWith(world.random.pick(allOwners(groups)));
+}
+
+/** A damaged owner tells a node of its damage. */
+export function report(world: World, { held }: Node): void {
+  const { store: owner, damage } = held;
+  if (damage > 0) world.send({ kind: 'damage', to: world.random.pick(world.nodes), owner, damage });
+}
+
+export function mend(
+  world: World,
+  { to, owner, damage }: Extract<Message, { readonly kind: 'damage' }>,
+): void {
+  lead(
+    world,
+    to,
+    (present, key) => rewriteRecord(present, key, { owner, damage }),
+    () => undefined,
+  );
+}

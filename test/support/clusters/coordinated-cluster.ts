@@ -1,0 +1,231 @@
+/** A coordinator whose replicas, hints and clock are in memory and do as a test says. Node `a` coordinates. */
+
+import { crc32 } from 'node:zlib';
+import type { CoordinatingReplica } from '../../../src/coordinator/coordinating-replica.ts';
+import { Coordinator } from '../../../src/coordinator/coordinator.ts';
+import type { HintedWrites } from '../../../src/coordinator/hinted-write.ts';
+import type { ReadOperation, WriteOperation } from '../../../src/coordinator/operation.ts';
+import type { PlacingLayout } from '../../../src/coordinator/replica-client.ts';
+import { contextOf, type VersionedRecord } from '../../../src/core/causality/record.ts';
+import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
+import type { ConsistencyLevel } from '../../../src/core/coordinator/consistency-level.ts';
+import { type Failure, OperationError } from '../../../src/core/coordinator/failure.ts';
+import type { CoordinatedWrite, Queued, WrittenVersion } from '../../../src/core/coordinator/write-outcome.ts';
+import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
+import type { Bucket } from '../../../src/core/layout/bucket.ts';
+import { type ChangeStep, partitionOwners } from '../../../src/core/cluster-map/cluster-map.ts';
+import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
+import { FakeEnv } from '../fakes/fake-env.ts';
+import { FakeReplica } from '../fakes/fake-replica.ts';
+
+export const bucket: Bucket = {
+  name: 'default',
+  replication: 3,
+  readLevel: 'quorum',
+  writeLevel: 'quorum',
+  durability: 'sync-quorum',
+  handoff: 'strict',
+  conflictPolicy: 'siblings',
+  blindWrite: 'overwrite',
+  siblingsWarn: 25,
+  siblingsMax: 100,
+  ttlMs: undefined,
+  valueBytesMax: 1024,
+};
+export const recordKey: Uint8Array = Buffer.from('default\0k');
+export const timeoutMs = 1_000;
+
+/** A record with one write of each actor named. */
+export function recordOf(...actors: number[]): VersionedRecord {
+  const clock = actors.map((actor) => ({ replica: replicaId(actor), epoch: 1, counter: 1 }));
+  const value = Uint8Array.of(118);
+  return {
+    clock,
+    versions: clock.map((dot) => ({
+      dot,
+      clock: [],
+      value,
+      writtenAt: 1,
+      expiresAt: undefined,
+      requestId: undefined,
+    })),
+  };
+}
+
+export type Coordinate = CoordinatingReplica['coordinate'];
+
+export class CoordinatedCluster {
+  readonly env: FakeEnv = new FakeEnv();
+  readonly replicas: readonly FakeReplica[];
+  readonly down: Set<NodeId> = new Set();
+  readonly coordinator: Coordinator;
+  /** Node `a` places keys by it. A test may change it. */
+  readonly layout: { -readonly [Field in keyof PlacingLayout]: PlacingLayout[Field] };
+  hedges = 0;
+  /** How many reads each shared one has answered. */
+  readonly sharedReads: number[] = [];
+  siblingAlarms = 0;
+  givenUp = 0;
+  usualMs: number | undefined;
+  /** What this node's replica says of the damage it has met. */
+  damage = 0;
+  /** What this node's replica waits for before it can make a version. */
+  prepare: CoordinatingReplica['prepare'] = () => undefined;
+  /** What this node's replica does with a write. */
+  coordinate: Coordinate = () => queued(madeOf(recordOf(9)));
+  hintsWritten = 0;
+  hinted: HintedWrites['write'] = async () => {
+    this.hintsWritten++;
+    return { ...madeOf(recordOf(9)), hinted: 2 };
+  };
+  readonly #awaitingMap: (() => void)[] = [];
+  /** Hints that were left for homes, in order: `c` with its record's writes, synced or not. */
+  readonly missed: { readonly node: NodeId; readonly record: Uint8Array; readonly sync: boolean }[] = [];
+
+  /** Node `a` coordinates; the homes are the letters of `homes`. */
+  constructor(
+    homes: string,
+    options: {
+      readonly repairChance?: number;
+      readonly hedgeFactor?: number;
+      /** The nodes that follow the homes. */
+      readonly fallbacks?: string;
+    } = {},
+  ) {
+    const all = [...homes, ...(options.fallbacks ?? '')];
+    this.replicas = all.map((name) => new FakeReplica(nodeId(name), this.env));
+    const nodes = [...homes].map(nodeId);
+    this.layout = {
+      version: 4,
+      serving: 4,
+      partitions: 64,
+      ownerClassOf: () => nodes.length,
+      ownersOf: () => partitionOwners(nodes, undefined, undefined),
+      placementFor: () => ({ preferenceList: () => all.map(nodeId) }),
+      reached: (number) =>
+        this.layout.serving >= number
+          ? Promise.resolve()
+          : new Promise((resolve) => this.#awaitingMap.push(resolve)),
+    };
+    this.coordinator = new Coordinator(
+      {
+        self: nodeId('a'),
+        env: this.env,
+        hash64: () => ({ high: 0, low: 0 }),
+        layout: this.layout,
+        clientOf: (node) => this.of(node),
+        replica: {
+          prepare: () => this.prepare(),
+          coordinate: (...call) => this.coordinate(...call),
+          damageOf: () => this.damage,
+        },
+        hints: {
+          write: (...call) => this.hinted(...call),
+          missed: (node, _key, record, sync) => this.missed.push({ node, record, sync }),
+          markOf: (node) => node.charCodeAt(0),
+        },
+        health: {
+          isUp: (node) => !this.down.has(node),
+          latencyMs: (node) => node.charCodeAt(0),
+          usualMs: () => this.usualMs,
+        },
+        observe: {
+          readRepair: () => undefined,
+          hedged: () => this.hedges++,
+          sharedReads: (count) => this.sharedReads.push(count),
+          manySiblings: () => this.siblingAlarms++,
+        },
+        repairThrottle: unthrottled,
+        giveUpDamaged: () => this.givenUp++,
+      },
+      {
+        hedgeFactor: options.hedgeFactor ?? 0,
+        hedgeMsMin: 1,
+        repairChance: options.repairChance ?? 0,
+        repairsMax: 100,
+      },
+    );
+  }
+
+  /** Node `a` serves by a newer map from now on. `owners`: as letters, the present ones and, under `both`, the next ones. */
+  adopt(present: string, step?: ChangeStep, next?: string): void {
+    const owners = partitionOwners(
+      [...present].map(nodeId),
+      step,
+      next === undefined ? undefined : [...next].map(nodeId),
+    );
+    this.layout.version++;
+    this.layout.serving = this.layout.version;
+    this.layout.ownersOf = () => owners;
+    for (const resolve of this.#awaitingMap.splice(0)) resolve();
+  }
+
+  of(name: string): FakeReplica {
+    const replica = this.replicas.find(({ node }) => node === name);
+    if (replica === undefined) throw new Error(`${name} is no home`);
+    return replica;
+  }
+
+  read(level: ConsistencyLevel, more: Partial<ReadOperation> = {}): ReturnType<Coordinator['read']> {
+    return this.coordinator.read({
+      bucket,
+      recordKey,
+      strength: { kind: 'level', level },
+      fallback: [],
+      minContext: undefined,
+      deadlineMs: this.env.clock.monotonicMs() + timeoutMs,
+      ...more,
+    });
+  }
+
+  write(level: ConsistencyLevel, more: Partial<WriteOperation> = {}): ReturnType<Coordinator['write']> {
+    return this.coordinator.write({
+      bucket,
+      recordKey,
+      intent: {
+        value: Buffer.from('v'),
+        causality: { kind: 'blind', mode: 'overwrite' },
+        expiry: { kind: 'never' },
+        requestId: undefined,
+      },
+      strength: { kind: 'level', level },
+      durability: 'sync-quorum',
+      handoff: 'strict',
+      deadlineMs: this.env.clock.monotonicMs() + timeoutMs,
+      encodeForwarded: () => new Uint8Array(1),
+      passedOnUnder: undefined,
+      ...more,
+    });
+  }
+
+  /** Lets promises settle and time pass until `running` has ended. */
+  async end<T>(running: Promise<T>): Promise<T | Failure> {
+    let ended = false;
+    const result = running
+      .catch((error: unknown) => {
+        if (error instanceof OperationError) return error.failure;
+        throw error;
+      })
+      .finally(() => {
+        ended = true;
+      });
+    for (let steps = 0; !ended && steps < 3_000; steps++) {
+      await new Promise((resolve) => setImmediate(resolve));
+      if (!ended) this.env.advance(1);
+    }
+    if (!ended) throw new Error('it does not end');
+    return await result;
+  }
+}
+
+/** What a replica makes of a write. Absent `stored`: it waits for no disk. */
+export function queued(outcome: CoordinatedWrite, stored?: Promise<void>): Queued<CoordinatedWrite> {
+  return { outcome, stored };
+}
+
+export function madeOf(record: VersionedRecord): WrittenVersion {
+  const dot = record.clock[0];
+  if (dot === undefined) throw new Error('a record of nothing');
+  const bytes = encodeRecord(record, crc32);
+  return { kind: 'written', dot, context: contextOf(record), record, bytes, replayed: false };
+}

@@ -1,0 +1,187 @@
+/** Members that change their cluster map, with real stores in memory and a network that always works. Time stands still until a test moves it. */
+
+import { crc32 } from 'node:zlib';
+import { parseConfig } from '../../../src/config/parse-config.ts';
+import { type NodeId, nodeId } from '../../../src/core/identity.ts';
+import { type MapMember, membersOf } from '../../../src/core/cluster-map/cluster-map.ts';
+import { loadHash64 } from '../../../src/env/xxhash.ts';
+import { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import { ClusterLayout } from '../../../src/layout/cluster-layout.ts';
+import type { CallBody, CallOutcome, ReplyBody } from '../../../src/peer-link/peer-calls.ts';
+import type { PeerCallHandler } from '../../../src/peer-link/served-calls.ts';
+import { Reconfiguration } from '../../../src/reconfiguration/reconfiguration.ts';
+import { newestFormat } from '../../../src/storage/stores/identity-format.ts';
+import { type IdentityStore, openIdentityStore } from '../../../src/storage/stores/identity-store.ts';
+import { openMemoryEngine } from '../../../src/storage/engines/memory.ts';
+import { FakeEnv } from '../fakes/fake-env.ts';
+
+const hash64 = await loadHash64();
+const partitions = 64;
+
+export interface ReconfiguringMember {
+  readonly layout: ClusterLayout;
+  readonly identity: IdentityStore;
+  readonly reconfiguration: Reconfiguration;
+  /** The steps of the maps that it has taken. */
+  readonly steps: string[];
+  isUp: boolean;
+  /** Whether it answers new connections while the others take it for down. */
+  answers: boolean;
+  /** Whether it says that it has done its part of any change. */
+  isDone: boolean;
+  /** See `ChangeProgress`. */
+  droppedUpTo: number;
+  release: Pick<Hello, 'softwareVersion' | 'newestStorageFormat'>;
+}
+
+export class ReconfiguringCluster {
+  readonly env: FakeEnv = new FakeEnv();
+  readonly members: Map<string, ReconfiguringMember> = new Map();
+  /** Nodes that wait to be added. */
+  readonly waiting: MapMember[] = [];
+  readonly #plans = new Map<string, string>();
+  readonly #ids: readonly string[];
+
+  private constructor(ids: readonly string[]) {
+    this.#ids = ids;
+  }
+
+  static async of(ids: string): Promise<ReconfiguringCluster> {
+    const cluster = new ReconfiguringCluster(ids.split(' '));
+    for (const id of cluster.#ids) await cluster.start(id);
+    return cluster;
+  }
+
+  member(id: string): ReconfiguringMember {
+    const member = this.members.get(id);
+    if (member === undefined) throw new Error(`no member ${id}`);
+    return member;
+  }
+
+  /** Starts a node that waits to be added. */
+  async join(id: string): Promise<void> {
+    const { layout } = await this.start(id);
+    this.waiting.push(layout.member(id));
+  }
+
+  /** Starts a node with an empty disk. */
+  async start(id: string): Promise<ReconfiguringMember> {
+    const layout = new ClusterLayout(configOf(id, this.#ids.includes(id) ? this.#ids : [id]), hash64);
+    const opening = openIdentityStore(
+      { engine: openMemoryEngine(), crc32, env: this.env },
+      { clusterId: 'blue', nodeId: nodeId(id), partitionCount: partitions, path: id },
+    );
+    await this.settle();
+    const identity = await opening;
+    const reconfiguration = new Reconfiguration({
+      highestRound: () => 0,
+      env: this.env,
+      layout,
+      identity,
+      send: (node, call, _, callback) => void this.#send(id, node, call).then(callback),
+      readChange: () => ({ $case: 'changeProgress', value: this.#progressOf(member) }),
+      greetingOf: (node) => this.#greetingOf(node),
+      answers: async (node) => this.member(node).answers,
+      lastStoreOf: (node) => this.members.get(node)?.identity.replicaId,
+      // Each member hears at another time how much space a node has left.
+      waiting: () => this.waiting.map((member) => ({ ...member, diskFree: Number(id.slice(1)) })),
+      plans: { publish: (plan) => this.#plans.set(id, plan), plans: () => [...this.#plans.values()] },
+      onFormatRaised: () => {},
+      onError: (error) => {
+        throw error;
+      },
+    });
+    const steps: string[] = [];
+    layout.onChange((map) => steps.push(map.change?.step ?? 'settled'));
+    const release = { softwareVersion: '0.2.0', newestStorageFormat: newestFormat };
+    const member = {
+      layout,
+      identity,
+      reconfiguration,
+      steps,
+      isUp: true,
+      answers: false,
+      isDone: true,
+      droppedUpTo: 0,
+      release,
+    };
+    this.members.get(id)?.reconfiguration.close();
+    this.members.set(id, member);
+    reconfiguration.start();
+    return member;
+  }
+
+  /** Resolves when nothing more happens without time passing. */
+  async settle(): Promise<void> {
+    for (let ticks = 0; ticks < 30; ticks++) {
+      this.env.settle();
+      await new Promise(setImmediate);
+    }
+  }
+
+  async pass(durationMs: number): Promise<void> {
+    for (let passedMs = 0; passedMs < durationMs; passedMs += 250) {
+      this.env.advance(250);
+      await this.settle();
+    }
+  }
+
+  /** What a promise resolves with while time passes. */
+  async outcomeOf<Value>(promise: Promise<Value>): Promise<Value> {
+    let isOver = false;
+    const over = promise.finally(() => {
+      isOver = true;
+    });
+    for (let turns = 0; turns < 100 && !isOver; turns++) await this.pass(250);
+    return over;
+  }
+
+  #greetingOf(node: NodeId): Hello | undefined {
+    const member = this.members.get(node);
+    if (!member?.isUp) return undefined;
+    const greeting = Hello.decode(new Uint8Array());
+    return { ...greeting, nodeId: node, replicaId: member.identity.replicaId, ...member.release };
+  }
+
+  #progressOf({
+    layout,
+    identity,
+    isDone,
+    droppedUpTo,
+  }: ReconfiguringMember): Extract<ReplyBody, { readonly $case: 'changeProgress' }>['value'] {
+    const nothing = { partitions: 0, partitionsDone: 0, records: 0, bytes: 0, diskFree: 0, settledEpoch: 0 };
+    const waitsFor = isDone ? '' : 'copies';
+    return {
+      ...nothing,
+      number: layout.version,
+      store: identity.replicaId,
+      done: isDone,
+      waitsFor,
+      droppedUpTo,
+    };
+  }
+
+  async #send(from: string, node: NodeId, call: CallBody): Promise<CallOutcome> {
+    const [sender, receiver] = [this.member(from), this.members.get(node)];
+    const isLinked = membersOf(sender.layout.map).some(({ id }) => id === node);
+    if (!isLinked || !sender.isUp || !receiver?.isUp) return { kind: 'not-sent', reason: 'not-connected' };
+    const { calls } = receiver.reconfiguration;
+    const handler = calls[call.$case as keyof typeof calls] as PeerCallHandler<CallBody['value']>;
+    return { kind: 'reply', reply: await handler(call.value, { node: from, placedBy: 0, deadlineMs: 0 }) };
+  }
+}
+
+function configOf(id: string, ids: readonly string[]): ConstructorParameters<typeof ClusterLayout>[0] {
+  const member = (one: string): unknown => ({
+    id: one,
+    host: `127.0.0.${one.slice(1)}`,
+    zone: `zone-${one}`,
+  });
+  const flags = [
+    { path: 'node', value: id, name: 'node' },
+    { path: 'members', value: ids.map(member), name: 'members' },
+    { path: 'cluster.partitions', value: String(partitions), name: 'partitions' },
+    { path: 'cluster.id', value: 'blue', name: 'id' },
+  ];
+  return parseConfig({ flags, environment: {} }).config;
+}

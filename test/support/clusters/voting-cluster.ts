@@ -1,0 +1,383 @@
+/**
+ * Members that decide on cluster maps, with the real code of `src/reconfiguration`, on a network and disks that do what a seed says: messages
+ * come late, twice or never, processes die with what is not yet on their disk, and disks are lost. Operators may recover the cluster, too, who
+ * take different members for lost that all live.
+ */
+
+import {
+  chooseDeciders,
+  type Electorate,
+  electorateOf,
+  survivorsOf,
+} from '../../../src/core/cluster-map/paxos/voters.ts';
+import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
+import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
+import {
+  type ClusterMap,
+  decodeMap,
+  encodeMap,
+  type LayoutChange,
+  type MapMember,
+} from '../../../src/core/cluster-map/cluster-map.ts';
+import { recoveredMap, recoveredNumber } from '../../../src/core/cluster-map/recovered-map.ts';
+import type { MapVote, VoteOnMap } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import { MapKeeper } from '../../../src/reconfiguration/cluster-map/map-keeper.ts';
+import { proposeMap } from '../../../src/reconfiguration/cluster-map/map-proposal.ts';
+import type { Answer } from '../../../src/reconfiguration/member-calls.ts';
+import { SeededRandom } from '../fakes/seeded-random.ts';
+
+/** What can be wrong with a cluster, to see that the judge finds it. */
+export type VotingFlaw =
+  /** A process says that it has stored a vote before the vote is on the disk. */
+  | 'votes-not-stored'
+  /** An empty disk votes under the id of the disk before it. */
+  | 'votes-follow-the-node'
+  /** A recovery needs only most of the survivors. */
+  | 'most-survivors-recover'
+  /** A vote on an ordinary map takes the place of those on recovered ones. */
+  | 'one-vote-at-a-time'
+  /** A survivor votes for a recovery that starts from another map than its own. */
+  | 'any-map-is-recovered';
+
+export interface VotingOptions {
+  readonly flaw?: VotingFlaw;
+  /** Whether operators recover the cluster. */
+  readonly recovers?: boolean;
+}
+
+interface Disk {
+  store: number;
+  votes: string | undefined;
+  map: string | undefined;
+}
+
+interface Process {
+  readonly keeper: MapKeeper;
+  readonly layout: { map: ClusterMap };
+}
+
+interface Member {
+  readonly id: NodeId;
+  disk: Disk;
+  /** What the process has written and the disk has not yet, oldest first. */
+  writes: (() => void)[];
+  process: Process;
+}
+
+/** Something that may happen at any time, in any order. */
+interface Event {
+  /** Nothing happens if that process has ended. */
+  readonly process: Process | undefined;
+  readonly run: () => void;
+}
+
+const context = { node: 'n1', placedBy: 0, deadlineMs: 0 };
+const addressOf = { host: '127.0.0.1', clientPort: 1, httpPort: 1, weight: 1 };
+
+function firstMapOf(ids: readonly NodeId[]): ClusterMap {
+  const members = ids.map((id, at): MapMember => ({ ...addressOf, id, peerPort: at + 1, zone: id }));
+  return {
+    number: 1,
+    clusterId: 'blue',
+    partitions: 8,
+    replication: 1,
+    origin: '',
+    present: { members, buckets: [] },
+    change: undefined,
+    deciders: [],
+    lost: [],
+  };
+}
+
+export class VotingCluster {
+  /** Two maps that were decided under one number, or a map that a survivor has agreed to undo. */
+  violation: string | undefined;
+  readonly #random: SeededRandom;
+  readonly #flaw: VotingFlaw | undefined;
+  readonly #recovers: boolean;
+  /** Whom each of two operators takes for lost. Only the first member survives for both. */
+  readonly #lost: readonly (readonly NodeId[])[];
+  /** The maps that recoveries started from, by the number of the recovered map. */
+  readonly #recovered = new Map<number, ClusterMap>();
+  readonly #firstMap: ClusterMap;
+  readonly #members: Member[];
+  readonly #decided = new Map<number, string>();
+  /** Messages under way, and pauses. */
+  readonly #events: Event[] = [];
+  /** Ends of somebody's patience. Most come when the answer is there. */
+  readonly #waits: Event[] = [];
+  #stores = 0;
+  #proposals = 0;
+  #isQuiet = false;
+
+  constructor(seed: number, { flaw, recovers = false }: VotingOptions = {}) {
+    this.#random = new SeededRandom(seed);
+    this.#flaw = flaw;
+    this.#recovers = recovers;
+    const ids = ['n1', 'n2', 'n3', 'n4', 'n5'].slice(0, this.#random.between(2, 5)).map(nodeId);
+    this.#firstMap = firstMapOf(ids);
+    const lost = recovers ? ids.slice(1).filter(() => this.#random.percent(50)) : [];
+    this.#lost = [lost, ids.slice(1).filter((id) => !lost.includes(id))];
+    this.#members = ids.map((id) => this.#start({ id, disk: this.#newDisk() }));
+  }
+
+  /** How many maps were decided. */
+  get decided(): number {
+    return this.#decided.size;
+  }
+
+  async run(steps: number): Promise<void> {
+    for (let step = 0; step < steps && this.violation === undefined; step++) {
+      this.#act(this.#random.pick(this.#members));
+      // All that follows at once has happened after that.
+      await new Promise(setImmediate);
+    }
+  }
+
+  /** Everything that is under way comes to its end, and all members tell each other their maps. Resolves with the numbers of these. */
+  async settle(): Promise<readonly number[]> {
+    this.#isQuiet = true;
+    for (let round = 0; round < 3; round++) {
+      for (const from of this.#members) for (const to of this.#members) this.#tell(from, to);
+      while (this.#events.length > 0 || this.#members.some(({ writes }) => writes.length > 0)) {
+        for (const { writes } of this.#members) writes.shift()?.();
+        this.#happen(this.#events);
+        await new Promise(setImmediate);
+      }
+    }
+    return this.#members.map(({ process }) => process.layout.map.number);
+  }
+
+  #act(member: Member): void {
+    const random = this.#random;
+    if (this.#recovers && random.percent(2)) this.#recover(member);
+    const dice = random.below(1_000);
+    if (dice < 15) this.#propose(member);
+    else if (dice < 25) this.#tell(member, random.pick(this.#members));
+    else if (dice < 30) this.#restart(member, member.disk);
+    // One disk is never lost: if all were, nobody could know what was decided.
+    else if (dice < 32 && member !== this.#members[0]) this.#restart(member, this.#newDisk(member));
+    else if (dice < 350) member.writes.shift()?.();
+    else if (dice < 370) this.#happen(this.#waits);
+    else this.#happen(this.#events);
+  }
+
+  #happen(events: Event[]): void {
+    const random = this.#random;
+    if (events.length === 0) return;
+    const at = random.below(events.length);
+    const { process, run } = events[at] as Event;
+    // Now and then it happens again later.
+    if (!random.percent(5)) events.splice(at, 1);
+    if (process === undefined || this.#members.some((member) => member.process === process)) run();
+  }
+
+  // ---- Processes and disks
+
+  #newDisk(before?: Member): Disk {
+    const store =
+      before !== undefined && this.#flaw === 'votes-follow-the-node' ? before.disk.store : ++this.#stores;
+    return { store, votes: undefined, map: undefined };
+  }
+
+  #restart(member: Member, disk: Disk): void {
+    Object.assign(member, this.#start({ id: member.id, disk }));
+  }
+
+  #start({ id, disk }: Pick<Member, 'id' | 'disk'>): Member {
+    const map = (disk.map && decodeMap(disk.map)) || this.#firstMap;
+    const writes: Member['writes'] = [];
+    const write = (change: () => void): Promise<void> => {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      writes.push(() => {
+        change();
+        resolve();
+      });
+      return this.#flaw === 'votes-not-stored' ? Promise.resolve() : promise;
+    };
+    const layout = {
+      self: { ...addressOf, id, peerPort: 1, zone: id },
+      map,
+      holdCalls: () => {},
+      adopt: (next: ClusterMap) => {
+        layout.map = next;
+        this.#judge(next);
+      },
+    };
+    const identity = {
+      replicaId: replicaId(disk.store),
+      format: 2,
+      mapVotes: disk.votes,
+      saveMapVotes: (text: string) =>
+        write(() => {
+          disk.votes =
+            this.#flaw === 'one-vote-at-a-time'
+              ? JSON.stringify({ ...JSON.parse(text), others: undefined })
+              : text;
+        }),
+      saveClusterMap: (text: string) =>
+        write(() => {
+          disk.map = text;
+        }),
+    };
+    const keeper = new MapKeeper({
+      layout,
+      identity,
+      greetingOf: () => undefined,
+      onFormatRaised: () => {},
+    });
+    return { id, disk, writes, process: { keeper, layout } };
+  }
+
+  // ---- What members do
+
+  #propose({ process }: Member): void {
+    const { map } = process.layout;
+    const storeOf = (node: NodeId): number | undefined =>
+      this.#random.percent(80) ? this.#memberOf(node).disk.store : undefined;
+    const chosen = chooseDeciders({
+      members: map.present.members,
+      before: map.deciders,
+      storeOf,
+      lost: map.lost,
+    });
+    const next: ClusterMap = {
+      ...map,
+      number: map.number + 1,
+      origin: `proposal ${++this.#proposals}`,
+      change: this.#random.percent(20) ? this.#lastLost : undefined,
+      deciders:
+        chosen.length > 0
+          ? chosen
+          : [{ node: this.#firstId, store: this.#memberOf(this.#firstId).disk.store }],
+    };
+    this.#decide(process, next, electorateOf(map, next.change?.without));
+  }
+
+  /** An operator gives members up, whether they are lost or not. */
+  #recover({ id, process }: Member): void {
+    const { map } = process.layout;
+    const lost = this.#random.pick(this.#lost);
+    if (lost.includes(id)) return;
+    const storeOf = (node: NodeId): number => this.#memberOf(node).disk.store;
+    const draft = recoveredMap(map, { nodes: lost, stores: lost.map(storeOf) });
+    const members = map.present.members.filter((member) => !lost.includes(member.id));
+    const deciders = chooseDeciders({ members, before: [], storeOf, lost: draft.lost });
+    const survivors = survivorsOf(map, lost);
+    const most = quorumOf(survivors.voters.length);
+    this.#recovered.set(draft.number, map);
+    this.#decide(
+      process,
+      { ...draft, origin: `recovery ${++this.#proposals}`, deciders },
+      this.#flaw === 'most-survivors-recover' ? { ...survivors, needed: most } : survivors,
+    );
+  }
+
+  #decide(process: Process, next: ClusterMap, electorate: Electorate): void {
+    const { map } = process.layout;
+    const deps = {
+      env: {
+        timers: {
+          after: (_: number, run: () => void) => {
+            this.#events.push({ process, run });
+            return { cancel: () => {} };
+          },
+          every: () => ({ cancel: () => {} }),
+          endOfTick: () => {},
+        },
+        random: { fraction: () => 0.5, id53: () => 1 },
+      },
+      voter: process.keeper.voter,
+      calls: this.#callsOf(process),
+    };
+    proposeMap(deps, map, next, electorate)
+      .then((outcome) => {
+        if (outcome.kind === 'undecided') return undefined;
+        this.#judge(outcome.map);
+        return process.keeper.take(outcome.map);
+      })
+      .catch((error: unknown) => {
+        this.violation ??= String(error);
+      });
+  }
+
+  #tell(from: Member, to: Member): void {
+    if (from.process.layout.map.number === 1) return;
+    void this.#callsOf(from.process).tellMap(to.id, encodeMap(from.process.layout.map));
+  }
+
+  #judge(map: ClusterMap): void {
+    const text = encodeMap(map);
+    const known = this.#decided.get(map.number) ?? text;
+    this.#decided.set(map.number, known);
+    if (known !== text) this.violation ??= `map ${map.number} is ${known}, and ${text}`;
+  }
+
+  // ---- The network
+
+  #callsOf(process: Process): Parameters<typeof proposeMap>[0]['calls'] {
+    return {
+      tellMap: (node, map) =>
+        this.#call(process, node, async (to) => {
+          const reply = await to.keeper.calls().tellMap({ map }, context);
+          return reply.$case === 'toldMap' ? reply.value : undefined;
+        }),
+      voteOnMap: (node, call) => this.#call(process, node, (to) => this.#vote(to, node, call)),
+    };
+  }
+
+  async #vote({ keeper, layout }: Process, node: NodeId, call: VoteOnMap): Promise<MapVote | undefined> {
+    const { map } = layout;
+    const start = this.#recovered.get(call.number);
+    if (this.#flaw === 'any-map-is-recovered' && start !== undefined && map.number < call.number)
+      layout.map = start;
+    const voting = keeper.calls().voteOnMap(call, context);
+    // The voter has looked at it.
+    layout.map = map;
+    const reply = await voting;
+    if (reply.$case !== 'mapVote') return undefined;
+    const isFor = reply.value.granted && call.map !== '';
+    if (isFor && start !== undefined && recoveredNumber(map.number) !== call.number)
+      this.violation ??= `${node} has map ${map.number}, and votes for a recovery from map ${start.number}`;
+    return reply.value;
+  }
+
+  /** The question and the answer are events, and so is the end of the caller's patience. */
+  #call<Reply>(
+    caller: Process,
+    node: NodeId,
+    ask: (to: Process) => Promise<Reply | undefined>,
+  ): Promise<Answer<Reply>> {
+    return new Promise((resolve) => {
+      const answer = (value: Reply | undefined): void => {
+        if (value === undefined) return;
+        this.#events.push({ process: caller, run: () => resolve({ kind: 'answer', value }) });
+      };
+      const question = (): void => {
+        ask(this.#memberOf(node).process).then(answer, () => {
+          this.violation ??= `${node} has heard of two maps with one number`;
+        });
+      };
+      if (this.#isQuiet || !this.#random.percent(10))
+        this.#events.push({ process: undefined, run: question });
+      this.#waits.push({
+        process: caller,
+        run: () => resolve({ kind: 'none', problem: 'did not answer' }),
+      });
+    });
+  }
+
+  /** An operator takes the last member for lost, whether it is or not. */
+  get #lastLost(): LayoutChange {
+    const { id } = this.#members.at(-1) as Member;
+    return { step: 'copy', other: this.#firstMap.present, without: [id] };
+  }
+
+  get #firstId(): NodeId {
+    return (this.#members[0] as Member).id;
+  }
+
+  #memberOf(node: NodeId): Member {
+    return this.#members.find(({ id }) => id === node) as Member;
+  }
+}

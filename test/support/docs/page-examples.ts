@@ -1,0 +1,125 @@
+/**
+ * Runs the examples of a page as they stand there, in order: commands of a shell, and lines typed into the terminal of `kindred dev`.
+ * Nodes take their time to notice things, so that a command which shows something is repeated until it shows what the page says.
+ */
+
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'vitest';
+import { freePortBase } from '../../../tools/free-ports.ts';
+import { Conversation } from './conversation.ts';
+import { Bindings, mismatch, type TranscriptStep } from './transcript.ts';
+
+const withinMs = 60_000;
+
+export interface PageOptions {
+  /** How many nodes `kindred dev` starts. */
+  readonly nodes: number;
+  /** How many the page has in the end. Default: as many. */
+  readonly nodesMax?: number;
+  /** The data directory that the page names. */
+  readonly data: string;
+}
+
+/** A cluster and a shell for one page. The page has the default ports and a fixed directory, the cluster others. */
+export class PageExamples {
+  readonly #page: PageOptions;
+  readonly #portBase: number;
+  readonly #data: string;
+  readonly #cluster: Conversation;
+  readonly #shell: Conversation;
+  readonly #bindings = new Bindings();
+  #marks = 0;
+
+  private constructor(page: PageOptions, portBase: number) {
+    this.#page = page;
+    this.#portBase = portBase;
+    this.#data = mkdtempSync(join(tmpdir(), 'kindred-page-'));
+    const nodes = ['--nodes', String(page.nodes), '--data', this.#data, '--port-base', String(portBase)];
+    this.#cluster = new Conversation(process.execPath, ['src/main.ts', 'dev', '--commands', ...nodes], {
+      NO_COLOR: '1',
+    });
+    this.#shell = new Conversation('bash', ['--norc'], {
+      KINDRED_ENDPOINT: `127.0.0.1:${portBase}`,
+      NO_COLOR: '1',
+      npm_config_loglevel: 'error',
+      npm_config_update_notifier: 'false',
+    });
+  }
+
+  static async start(page: PageOptions): Promise<PageExamples> {
+    const examples = new PageExamples(page, await freePortBase(page.nodesMax ?? page.nodes));
+    await examples.#cluster.until((line) => line.startsWith('Kindred is ready'), 0);
+    return examples;
+  }
+
+  async run(step: TranscriptStep): Promise<void> {
+    if (step.prompt === 'cluster') await this.#runInCluster(step);
+    else await this.#runInShell(step);
+  }
+
+  async stop(): Promise<void> {
+    // Nodes that the page started in the background.
+    await this.#say('kill $(jobs -p) 2>/dev/null; wait');
+    await this.#shell.end('SIGKILL');
+    await this.#cluster.end('SIGTERM');
+    rmSync(this.#data, { recursive: true, force: true });
+  }
+
+  /** What the command prints. */
+  async #say(command: string): Promise<string> {
+    const from = this.#shell.lines.length;
+    const mark = `end-of-command-${++this.#marks}`;
+    this.#shell.say(`{ ${command}\n} 2>&1 </dev/null; printf '\\n%s\\n' ${mark}`);
+    return (await this.#shell.until((line) => line === mark, from)).join('\n').trimEnd();
+  }
+
+  async #runInShell(step: TranscriptStep): Promise<void> {
+    const deadlineMs = performance.now() + withinMs;
+    for (;;) {
+      const output = this.#toPage(await this.#say(this.#toCluster(this.#bindings.apply(step.command))));
+      const bindings = this.#bindings.copy();
+      const problem = mismatch(step.expected, output, bindings);
+      if (problem === undefined) {
+        this.#bindings.replaceWith(bindings);
+        return;
+      }
+      if (mayBeRepeated(step) && performance.now() < deadlineMs) continue;
+      expect.fail([step.command, problem, 'printed:', output].join('\n'));
+    }
+  }
+
+  /** Every expected line comes, in order; the log of the nodes may come between. */
+  async #runInCluster(step: TranscriptStep): Promise<void> {
+    let from = this.#cluster.lines.length;
+    this.#cluster.say(step.command);
+    for (const expected of step.expected) {
+      from += (await this.#cluster.until((line) => line === expected, from)).length + 1;
+    }
+  }
+
+  #toCluster(text: string): string {
+    return (
+      text
+        .replaceAll(/(?<=[:@.\d]):(7[456])(\d\d)\b/g, (_, kind: string, index: string) => {
+          return `:${this.#portBase + 100 * (Number(kind) - 74) + Number(index)}`;
+        })
+        .replaceAll(this.#page.data, this.#data)
+        // npx passes no signal on.
+        .replaceAll('npx kindred server', `exec ${process.execPath} src/main.ts server`)
+    );
+  }
+
+  #toPage(text: string): string {
+    return text.replaceAll(/127\.0\.0\.1:(\d+)/g, (whole, port: string) => {
+      const index = Number(port) - this.#portBase;
+      return index >= 0 && index < 300 ? `127.0.0.1:${7400 + index}` : whole;
+    });
+  }
+}
+
+/** Only what shows something may be repeated, and what is refused until the nodes have noticed that others are gone. */
+function mayBeRepeated({ command }: TranscriptStep): boolean {
+  return /^npx kindred (status|get|divergence|repair|cluster (status|plan|recover))/.test(command);
+}

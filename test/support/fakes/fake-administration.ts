@@ -1,0 +1,260 @@
+/**
+ * Changes of members without other nodes: real plans and a real layout, and a test says when the next step comes. Served on a real
+ * client port.
+ */
+
+import { clusterService } from '../../../src/api/admin/cluster-service.ts';
+import { type TopologyDependencies, topologyService } from '../../../src/api/admin/topology-service.ts';
+import { Admission } from '../../../src/grpc-server/admission.ts';
+import { startServer } from '../../../src/grpc-server/server.ts';
+import { parseConfig } from '../../../src/config/parse-config.ts';
+import { mapWithAccess } from '../../../src/core/access/map-with-access.ts';
+import { type NodeId, nodeId } from '../../../src/core/identity.ts';
+import type { Bucket } from '../../../src/core/layout/bucket.ts';
+import {
+  addBucket,
+  type BucketChange,
+  type BucketSettings,
+  changeBucket,
+  deleteBucket,
+} from '../../../src/core/cluster-map/change-bucket.ts';
+import { planChange } from '../../../src/core/cluster-map/change-plan.ts';
+import type { Arrangement, ClusterMap, LayoutChange, MapMember } from '../../../src/core/cluster-map/cluster-map.ts';
+import { copiesLeft } from '../../../src/core/cluster-map/copies-left.ts';
+import { recoveredMap } from '../../../src/core/cluster-map/recovered-map.ts';
+import { systemEnv } from '../../../src/env/system-env.ts';
+import { loadHash64 } from '../../../src/env/xxhash.ts';
+import { descriptors } from '../../../src/gen/descriptors.ts';
+import type { ChangeProgress } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import { ClusterLayout } from '../../../src/layout/cluster-layout.ts';
+import type {
+  Administration,
+  ChangePlan,
+  ChangeWish,
+  ClusterStatus,
+  DecidedMap,
+  ObservedChange,
+  RecoveredCluster,
+  RecoveryWish,
+  Refusal,
+} from '../../../src/reconfiguration/admin/administration.ts';
+
+const mebibyte = 1024 * 1024;
+const carried = { frameBytesMax: 40 * mebibyte, recordBytesMax: 8 * mebibyte };
+const hash64 = await loadHash64();
+const memberOf = (id: string) => ({ id, host: '127.0.0.1', zone: id, ...portsOf(Number(id.slice(1))) });
+const portsOf = (index: number) => ({
+  client_port: 7400 + index,
+  peer_port: 7500 + index,
+  http_port: 7600 + index,
+});
+
+/** Members n1, n2 and n3, with three copies of each key in 64 partitions; n4 and n5 wait. */
+export class FakeAdministration implements Administration {
+  readonly layout: ClusterLayout;
+  readonly wishes: ChangeWish[] = [];
+  /** What the next call is refused with. */
+  refusal: Refusal | undefined;
+  change: ObservedChange | undefined;
+  waitsFor: readonly string[] = [];
+  progress: ReadonlyMap<string, ChangeProgress> = new Map();
+  lost: readonly NodeId[] = [];
+  /** Members that do not answer. */
+  silent: readonly NodeId[] = [];
+  #waiting: readonly MapMember[];
+  readonly #plans = new Map<string, Arrangement>();
+
+  constructor() {
+    const { config } = parseConfig({
+      flags: [
+        { path: 'node', value: 'n1', name: '--node' },
+        { path: 'cluster.id', value: 'shop-eu', name: '--cluster-id' },
+        { path: 'cluster.partitions', value: '64', name: '--set' },
+        { path: 'members', value: ['n1', 'n2', 'n3', 'n4', 'n5'].map(memberOf), name: '--member' },
+      ],
+    });
+    this.#waiting = config.members.slice(3);
+    this.layout = new ClusterLayout({ ...config, members: config.members.slice(0, 3) }, hash64);
+  }
+
+  async plan(wish: ChangeWish): Promise<ChangePlan | Refusal> {
+    this.wishes.push(wish);
+    if (this.refusal !== undefined) return this.refusal;
+    const waiting = (id: NodeId): MapMember => this.#waiting.find((node) => node.id === id) as MapMember;
+    const { map } = this.layout;
+    const planned = planChange(
+      map,
+      {
+        ...wish,
+        add: wish.add?.map(waiting) ?? [],
+        replace: wish.replace?.map(([member, by]) => [member, waiting(by)] as const) ?? [],
+      },
+      hash64,
+    );
+    if (planned.kind === 'refused') return planned;
+    const id = `7f3a0${this.#plans.size}`;
+    this.#plans.set(id, planned.next);
+    return { kind: 'planned', id, mapNumber: map.number, moves: planned.moves, notes: planned.notes };
+  }
+
+  async apply(planId: string): Promise<DecidedMap | Refusal> {
+    const next = this.#plans.get(planId);
+    if (this.refusal !== undefined) return this.refusal;
+    if (next === undefined) return { kind: 'refused', cause: 'state', reason: `no plan ${planId} is known` };
+    this.#waiting = this.#waiting.filter(({ id }) => !next.members.some((member) => member.id === id));
+    this.change = { state: 'running', mapNumber: this.layout.version + 1, durationMs: 0 };
+    return this.decide(this.layout.map.present, { step: 'copy', other: next });
+  }
+
+  async abort({ lost = [] }: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Refusal> {
+    if (this.refusal !== undefined) return this.refusal;
+    this.lost = lost;
+    this.change = { state: 'aborted', mapNumber: this.layout.version + 1, durationMs: 5_000 };
+    return this.decide(this.layout.map.present, undefined);
+  }
+
+  async recover({ lost = [], confirm }: RecoveryWish): Promise<RecoveredCluster | Refusal> {
+    if (this.refusal !== undefined) return this.refusal;
+    this.lost = lost;
+    const { map, hash64 } = this.layout;
+    if (confirm !== map.clusterId)
+      return { kind: 'refused', cause: 'request', reason: `add --confirm ${map.clusterId}` };
+    const deciders = [{ node: nodeId('n1'), store: 1 }];
+    const recovered = { ...recoveredMap(map, { nodes: lost, stores: [2] }), deciders };
+    this.layout.adopt(recovered);
+    return { kind: 'recovered', map: recovered, left: copiesLeft(map, lost, hash64) };
+  }
+
+  async status(): Promise<ClusterStatus> {
+    const { map, members } = this.layout;
+    const isIn = (arrangement: Arrangement | undefined, id: NodeId): boolean =>
+      arrangement?.members.some((member) => member.id === id) ?? true;
+    return {
+      map,
+      members: members.map((member) => ({
+        member,
+        role: !isIn(map.present, member.id)
+          ? 'coming'
+          : isIn(map.change?.other, member.id)
+            ? 'member'
+            : 'leaving',
+        isDecider: member.id !== 'n4',
+        progress: this.progress.get(member.id),
+      })),
+      waiting: this.#waiting,
+      waitsFor: this.waitsFor,
+      change: this.change,
+    };
+  }
+
+  async createBucket(bucket: Bucket): Promise<DecidedMap | Refusal> {
+    if (this.refusal !== undefined) return this.refusal;
+    return this.#decideBucket(addBucket(this.layout.map, bucket));
+  }
+
+  async updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Refusal> {
+    return this.#decideBucket(changeBucket(this.layout.map, name, settings));
+  }
+
+  async deleteBucket(name: string): Promise<DecidedMap | Refusal> {
+    const deleted = deleteBucket(this.layout.map, name, 0, 0);
+    if (deleted.kind === 'changed') this.layout.adopt({ ...deleted.map, deciders: [] });
+    return deleted.kind === 'refused' ? deleted : { kind: 'decided', map: this.layout.map };
+  }
+
+  recentRevision(): number {
+    return 0;
+  }
+
+  async advanceRevisions(): Promise<DecidedMap | Refusal> {
+    return { kind: 'decided', map: this.layout.map };
+  }
+
+  async changeAccess(...change: Parameters<Administration['changeAccess']>): Promise<DecidedMap | Refusal> {
+    const changed = mapWithAccess(this.layout.map, ...change);
+    if (changed.kind === 'changed') this.layout.adopt({ ...changed.map, deciders: [] });
+    return changed.kind === 'refused' ? changed : { kind: 'decided', map: this.layout.map };
+  }
+
+  #decideBucket(change: BucketChange): DecidedMap | Refusal {
+    if (change.kind === 'refused') return change;
+    if (change.kind === 'unchanged') return { kind: 'decided', map: this.layout.map };
+    return this.decide(change.map.present, change.map.change);
+  }
+
+  /** The present members and the change from now on. */
+  decide(present: Arrangement, change: LayoutChange | undefined): DecidedMap {
+    const map: ClusterMap = { ...this.layout.map, number: this.layout.version + 1, present, change };
+    this.layout.adopt(map);
+    return { kind: 'decided', map };
+  }
+
+  /** The change ends: its new members are the only ones. */
+  finish(): void {
+    const { change, present } = this.layout.map;
+    this.change = { state: 'done', mapNumber: this.layout.version + 1, durationMs: 65_000 };
+    this.decide(change?.other ?? present, undefined);
+  }
+}
+
+function topologyOf(administration: FakeAdministration): TopologyDependencies {
+  const { layout } = administration;
+  return {
+    clusterId: layout.map.clusterId,
+    hash64,
+    buckets: layout.buckets,
+    layout: () => layout.placementFor(3).layout,
+    placementFor: (replication) => layout.placementFor(replication),
+    viewOf: (node) => ({
+      state: administration.silent.includes(node) ? 'failed' : 'up',
+      reason: '',
+      phi: 0,
+      lastHeartbeatAgoMs: undefined,
+      incarnation: 0,
+      clockAheadMs: undefined,
+      softwareVersion: undefined,
+      upSinceMicros: undefined,
+    }),
+    onViewChange: () => () => undefined,
+    timers: systemEnv().timers,
+    addressesOf: () => ({ client: '127.0.0.1:1', peer: '127.0.0.1:2' }),
+  };
+}
+
+/** A client port with ClusterService, and TopologyService for who is up. */
+export async function startClusterPort(
+  administration: FakeAdministration,
+): Promise<{ readonly address: string; close(): Promise<void> }> {
+  const env = systemEnv();
+  const server = await startServer(
+    {
+      env,
+      admission: new Admission({ env }, { requestsInFlightMax: 100, bytesInFlightMax: 1024 * 1024 * 1024 }),
+      services: [
+        clusterService({ administration, carried, layout: administration.layout }),
+        topologyService(topologyOf(administration), parseConfig({}).config.limits),
+      ],
+      descriptors,
+      reportIncident: (error) => {
+        throw error;
+      },
+      refused: () => {},
+    },
+    {
+      host: '127.0.0.1',
+      port: 0,
+      messageBytesMax: 5 * 1024 * 1024,
+      headerBytesMax: 8192,
+      queueMsMax: 5_000,
+      streamsPerConnectionMax: 256,
+      connectionsMax: 100,
+      connectionIdleMs: 300_000,
+      connectionAgeMs: 3_600_000,
+      http2: 'own',
+      requestMs: 5_000,
+      requestMsMax: 10_000,
+      deadlineMarginMs: 20,
+    },
+  );
+  return { address: `127.0.0.1:${server.port}`, close: () => server.close() };
+}

@@ -1,0 +1,7 @@
+/** Stands for linearizable keys where a test has none. */
+
+import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
+
+export const noKeyOperations: KeyOperations = {
+  carryOut: () => Promise.reject(new Error('this test has no linearizable bucket')),
+};

@@ -1,0 +1,70 @@
+/** Homes that answer those who follow them as a test wants, so that a watch runs without a cluster. */
+
+import { crc32 } from 'node:zlib';
+import { type NodeId, nodeId, partitionId } from '../../../src/core/identity.ts';
+import {
+  type FollowChanges,
+  type FollowedChanges,
+  FollowChanges_Step as Step,
+} from '../../../src/gen/kindred/peer/v1/peer.ts';
+import type { WatchDependencies } from '../../../src/watch/watcher.ts';
+import type { FakeEnv } from './fake-env.ts';
+
+export interface HomesScript {
+  /** The homes of each partition. */
+  readonly homes: readonly (readonly string[])[];
+  /** `undefined`: it has nothing to tell yet. Logs begin, and are settled, by themselves. */
+  readonly answer: (node: string, question: FollowChanges) => Partial<FollowedChanges> | undefined;
+}
+
+const told: FollowedChanges = {
+  lost: false,
+  log: 1,
+  position: 0,
+  entries: [],
+  knownUntil: 0,
+  done: true,
+  partition: 0,
+  after: new Uint8Array(),
+  others: [],
+  end: 0,
+};
+
+/** `n1` is the node that the client watches through. */
+export function scriptedHomes(env: FakeEnv, { homes, answer }: HomesScript): WatchDependencies {
+  const placement = {
+    homes: (partition: number): readonly NodeId[] => (homes[partition] ?? []).map(nodeId),
+    ownedPartitions: (node: NodeId) =>
+      homes.flatMap((owners, partition) => (owners.includes(node) ? [partitionId(partition)] : [])),
+  };
+  return {
+    env,
+    self: nodeId('n1'),
+    layout: {
+      version: 1,
+      partitions: homes.length,
+      partitionOf: () => partitionId(0),
+      ownerClassOf: () => 0,
+      deletedBy: () => 0,
+      placementFor: () => placement,
+    },
+    crc32,
+    isUp: () => true,
+    ask: async (node, question) => {
+      await new Promise(setImmediate);
+      const isQuick = question.step === Step.STEP_BEGIN || question.step === Step.STEP_SETTLE;
+      const value = answer(node, question) ?? (isQuick ? {} : undefined);
+      return value === undefined ? { kind: 'unanswered' } : { kind: 'answer', value: { ...told, ...value } };
+    },
+    onGap: () => undefined,
+  };
+}
+
+/** Lets time pass until it is so. */
+export async function passUntil(env: FakeEnv, condition: () => boolean): Promise<void> {
+  for (let steps = 0; !condition(); steps++) {
+    if (steps === 1_000) throw new Error('it does not come to that');
+    await new Promise(setImmediate);
+    env.advance(20);
+  }
+}

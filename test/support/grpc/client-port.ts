@@ -1,0 +1,334 @@
+/** A real client port over a coordination in memory, with clients, for tests of the services and of the door. */
+
+import type { ChannelCredentials, ChannelOptions } from '@grpc/grpc-js';
+import { type Channel, type Client, createChannel, createClientFactory, type Metadata } from 'nice-grpc';
+import { bucketService } from '../../../src/api/admin/bucket-service.ts';
+import { type DiagnosticDependencies, diagnosticService } from '../../../src/api/admin/diagnostic-service.ts';
+import { type KeyValueService, keyValueService } from '../../../src/api/key-value/key-value-service.ts';
+import type { OperationDependencies } from '../../../src/api/key-value/operation.ts';
+import { type TopologyDependencies, topologyService } from '../../../src/api/admin/topology-service.ts';
+import { Admission } from '../../../src/grpc-server/admission.ts';
+import type { CallerAccess } from '../../../src/grpc-server/caller-access.ts';
+import { type ClientServer, type ServerOptions, startServer } from '../../../src/grpc-server/server.ts';
+import type { Call, Service } from '../../../src/grpc-server/service.ts';
+import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
+import type { ContextTokens } from '../../../src/core/causality/record-codec.ts';
+import { nodeId } from '../../../src/core/identity.ts';
+import type { Bucket } from '../../../src/core/layout/bucket.ts';
+import type { Layout } from '../../../src/core/layout/layout.ts';
+import { Placement } from '../../../src/core/layout/placement.ts';
+import { HotSpots } from '../../../src/core/traffic/hot-spots.ts';
+import type { Env } from '../../../src/env/env.ts';
+import { systemEnv } from '../../../src/env/system-env.ts';
+import { loadHash64 } from '../../../src/env/xxhash.ts';
+import { descriptors } from '../../../src/gen/descriptors.ts';
+import { AccessServiceDefinition } from '../../../src/gen/kindred/v1/access.ts';
+import { BucketServiceDefinition } from '../../../src/gen/kindred/v1/bucket.ts';
+import { ClusterServiceDefinition } from '../../../src/gen/kindred/v1/cluster.ts';
+import { DiagnosticServiceDefinition } from '../../../src/gen/kindred/v1/diagnostic.ts';
+import { ExportServiceDefinition } from '../../../src/gen/kindred/v1/export.ts';
+import { KeyValueServiceDefinition } from '../../../src/gen/kindred/v1/kv.ts';
+import { OperationServiceDefinition } from '../../../src/gen/kindred/v1/operation.ts';
+import { TopologyServiceDefinition } from '../../../src/gen/kindred/v1/topology.ts';
+import type { ErrorDetail } from '../../../src/gen/kindred/v1/types.ts';
+import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
+import { Metrics } from '../../../src/observe/metrics.ts';
+import type { Gate } from '../../../src/tls/gate.ts';
+import { contextTokens } from '../context-tokens.ts';
+import { MemoryCoordination } from '../services/memory-coordination.ts';
+import { memoryScans } from '../services/memory-scans.ts';
+import { noKeyOperations } from '../fakes/no-key-operations.ts';
+import { requestLimits } from './request-limits.ts';
+
+export const testBucket: Bucket = {
+  name: 'default',
+  replication: 3,
+  readLevel: 'quorum',
+  writeLevel: 'quorum',
+  durability: 'sync-quorum',
+  handoff: 'strict',
+  conflictPolicy: 'siblings',
+  blindWrite: 'overwrite',
+  siblingsWarn: 25,
+  siblingsMax: 100,
+  ttlMs: undefined,
+  valueBytesMax: 1024 * 1024,
+};
+
+export interface ClientPortOptions extends Partial<ServerOptions> {
+  readonly requestsInFlightMax?: number;
+  readonly bytesInFlightMax?: number;
+  readonly pipelineOperationsMax?: number;
+  readonly buckets?: readonly Bucket[];
+  readonly gate?: Gate;
+  readonly access?: CallerAccess;
+  /** Of linearizable buckets. Without it a test has none. */
+  readonly keyOperations?: KeyOperations;
+  readonly audit?: OperationDependencies['audit'];
+  /** Served besides those of every test. */
+  readonly services?: readonly Service[];
+  /** Default: that of this machine. */
+  readonly env?: Env;
+  /** Sees every call to the key-value service before its handler. */
+  readonly onCall?: (call: Call) => void;
+}
+
+/** A request that was counted, in one line. */
+export type Observed = string;
+
+export interface ClientPort {
+  readonly server: ClientServer;
+  readonly address: string;
+  readonly coordination: MemoryCoordination;
+  readonly keyValue: KeyValueService;
+  readonly observed: Observed[];
+  readonly incidents: unknown[];
+  readonly tokens: ContextTokens;
+  /** From now on the node sees these nodes as failed, and the others as up. At first: n3. */
+  see(failed: readonly string[]): void;
+  /** Who waits for changes of that. */
+  readonly viewListeners: number;
+  stop(): Promise<void>;
+}
+
+export async function startClientPort(options: ClientPortOptions = {}): Promise<ClientPort> {
+  const env = options.env ?? systemEnv();
+  const hash64 = await loadHash64();
+  const coordination = new MemoryCoordination(() => env.clock.wallMicros());
+  const admission = new Admission(
+    { env },
+    {
+      requestsInFlightMax: options.requestsInFlightMax ?? 4096,
+      bytesInFlightMax: options.bytesInFlightMax ?? 256 * 1024 * 1024,
+    },
+  );
+  const buckets = new Map([testBucket, ...(options.buckets ?? [])].map((bucket) => [bucket.name, bucket]));
+  const tokens = contextTokens('test');
+  const observed: Observed[] = [];
+  const incidents: unknown[] = [];
+  const metrics = new Metrics({ processMetrics: false });
+  metrics.requestEnded = (method, bucket, level, code, reason) =>
+    observed.push([method, bucket, level, code, reason].join(' ').trim());
+  const reportIncident = (error: unknown): string => {
+    incidents.push(error);
+    return `incident-${incidents.length}`;
+  };
+  const deadlines = {
+    requestMs: options.requestMs ?? 5_000,
+    requestMsMax: options.requestMsMax ?? 10_000,
+    deadlineMarginMs: options.deadlineMarginMs ?? 20,
+  };
+  const keyValue = keyValueService(
+    {
+      env,
+      coordination,
+      keyOperations: options.keyOperations ?? noKeyOperations,
+      membersMax: 1_000,
+      buckets,
+      tokens,
+      layoutVersion: () => 1,
+      openDataTypes: async () => {},
+      metrics,
+      reportIncident,
+      admission,
+      audit: options.audit,
+      scans: memoryScans(coordination),
+    },
+    {
+      ...deadlines,
+      limits: requestLimits,
+      pipelineOperationsMax: options.pipelineOperationsMax ?? 4096,
+    },
+  );
+  const seen = { failed: new Set(['n3']), listeners: new Set<() => void>() };
+  const topology = topologyDependencies(buckets, hash64, env, seen);
+  const diagnostic: DiagnosticDependencies = {
+    self: nodeId('n1'),
+    env,
+    coordination,
+    topology,
+    snapshot: () => ({ gauges: { requests_in_flight: admission.requests }, alarms: ['n3 is failed'] }),
+    hotSpots: new HotSpots(0),
+    sampledStore: { partitions: () => [], entries: async function* () {}, bucketOf: () => undefined },
+  };
+  const server = await startServer(
+    {
+      env,
+      admission,
+      services: [
+        options.onCall === undefined ? keyValue.service : overheard(keyValue.service, options.onCall),
+        bucketService(buckets),
+        topologyService(topology, requestLimits),
+        diagnosticService(diagnostic, requestLimits),
+        ...(options.services ?? []),
+      ],
+      descriptors,
+      gate: options.gate,
+      access: options.access,
+      reportIncident,
+      refused: (method, code, reason) => observed.push(`${method} refused ${code} ${reason}`),
+    },
+    {
+      host: '127.0.0.1',
+      port: 0,
+      messageBytesMax: 5 * 1024 * 1024,
+      headerBytesMax: 8192,
+      queueMsMax: 1_000,
+      streamsPerConnectionMax: 256,
+      connectionsMax: 100,
+      connectionIdleMs: 300_000,
+      connectionAgeMs: 3_600_000,
+      http2: 'own',
+      ...options,
+      ...deadlines,
+    },
+  );
+  return {
+    server,
+    address: `127.0.0.1:${server.port}`,
+    coordination,
+    keyValue,
+    observed,
+    incidents,
+    tokens,
+    see(failed) {
+      seen.failed = new Set(failed);
+      for (const listener of seen.listeners) listener();
+    },
+    get viewListeners() {
+      return seen.listeners.size;
+    },
+    async stop() {
+      await server.close();
+    },
+  };
+}
+
+function overheard(service: Service, onCall: (call: Call) => void): Service {
+  const handlers = Object.entries(service.handlers).map(([name, handle]) => [
+    name,
+    (...args: unknown[]) => {
+      onCall(args.at(-1) as Call);
+      return handle(...args);
+    },
+  ]);
+  return { ...service, handlers: Object.fromEntries(handlers) };
+}
+
+function topologyDependencies(
+  buckets: ReadonlyMap<string, Bucket>,
+  hash64: Awaited<ReturnType<typeof loadHash64>>,
+  env: Env,
+  seen: { readonly failed: ReadonlySet<string>; readonly listeners: Set<() => void> },
+): TopologyDependencies {
+  const layout: Layout = {
+    version: 1,
+    members: ['n1', 'n2', 'n3', 'n4'].map((id) => ({ id: nodeId(id), zone: `zone-${id}`, weight: 1 })),
+    replication: 3,
+    partitions: 64,
+  };
+  const placements = new Map<number, Placement>();
+  return {
+    clusterId: 'test',
+    hash64,
+    buckets,
+    layout: () => layout,
+    placementFor(replication) {
+      let placement = placements.get(replication);
+      if (placement === undefined) {
+        placement = new Placement(layout, replication, hash64);
+        placements.set(replication, placement);
+      }
+      return placement;
+    },
+    viewOf: (node) => {
+      const failed = seen.failed.has(node);
+      return {
+        state: failed ? 'failed' : 'up',
+        reason: failed ? 'both channels are broken (reset), and n2 does not reach it either' : '',
+        phi: failed ? 12.5 : 0,
+        lastHeartbeatAgoMs: failed ? 4_200 : undefined,
+        incarnation: node === 'n2' ? 3 : 0,
+        clockAheadMs: node === 'n2' ? -1500 : undefined,
+        softwareVersion: '0.1.0',
+        upSinceMicros: failed ? undefined : 1_700_000_000_000_000,
+      };
+    },
+    onViewChange(listener) {
+      seen.listeners.add(listener);
+      return () => seen.listeners.delete(listener);
+    },
+    timers: env.timers,
+    addressesOf: (node) => ({ client: `${node}:7400`, peer: `${node}:7500` }),
+  };
+}
+
+export interface Clients {
+  readonly channel: Channel;
+  readonly keyValue: Client<KeyValueServiceDefinition>;
+  readonly buckets: Client<BucketServiceDefinition>;
+  readonly topology: Client<TopologyServiceDefinition>;
+  readonly diagnostic: Client<DiagnosticServiceDefinition>;
+  readonly operation: Client<OperationServiceDefinition>;
+  readonly cluster: Client<ClusterServiceDefinition>;
+  readonly access: Client<AccessServiceDefinition>;
+  readonly exports: Client<ExportServiceDefinition>;
+}
+
+/** Clients of one channel, that is of one connection. */
+export function clientsOf(
+  address: string,
+  options: ChannelOptions = {},
+  credentials?: ChannelCredentials,
+): Clients {
+  const channel = createChannel(address, credentials, {
+    'grpc.max_receive_message_length': -1,
+    'grpc.max_send_message_length': -1,
+    'grpc.use_local_subchannel_pool': 1,
+    ...options,
+  });
+  const factory = createClientFactory();
+  return {
+    channel,
+    keyValue: factory.create(KeyValueServiceDefinition, channel),
+    buckets: factory.create(BucketServiceDefinition, channel),
+    topology: factory.create(TopologyServiceDefinition, channel),
+    diagnostic: factory.create(DiagnosticServiceDefinition, channel),
+    operation: factory.create(OperationServiceDefinition, channel),
+    cluster: factory.create(ClusterServiceDefinition, channel),
+    access: factory.create(AccessServiceDefinition, channel),
+    exports: factory.create(ExportServiceDefinition, channel),
+  };
+}
+
+/** What a client learns of a failure. */
+export interface ClientFailure {
+  readonly code: number;
+  readonly details: string;
+  readonly detail: ErrorDetail | undefined;
+  readonly pushback: string | undefined;
+}
+
+/** Makes a call that must fail, and tells how. `call` gets the options to pass on. */
+export async function failureOf(
+  call: (options: { onTrailer: (trailer: Metadata) => void }) => Promise<unknown>,
+): Promise<ClientFailure> {
+  let trailer: Metadata | undefined;
+  let result: unknown;
+  try {
+    result = await call({
+      onTrailer(received) {
+        trailer = received;
+      },
+    });
+  } catch (error) {
+    if (!(error instanceof Error) || !('code' in error) || !('details' in error)) throw error;
+    return {
+      code: Number(error.code),
+      details: String(error.details),
+      detail: errorDetailOf(trailer?.get(detailsTrailer) as Uint8Array | undefined),
+      pushback: trailer?.get('grpc-retry-pushback-ms') as string | undefined,
+    };
+  }
+  throw new Error(`the call should have failed, and was answered ${JSON.stringify(result)}`);
+}

@@ -1,0 +1,121 @@
+/** A server of HTTP/2 connections without gRPC, whose streams a test answers itself. */
+
+import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
+import { expect } from 'vitest';
+import { UploadBudget } from '../../../src/core/admission/upload-window.ts';
+import type { Env } from '../../../src/env/env.ts';
+import { systemEnv } from '../../../src/env/system-env.ts';
+import type { Connection, ConnectionOptions } from '../../../src/http2/connection.ts';
+import { encodeFields } from '../../../src/http2/hpack-encoder.ts';
+import { ServerConnection } from '../../../src/http2/server-connection.ts';
+import type { Http2Stream } from '../../../src/http2/stream.ts';
+import { callHeaders, endHeaders, endStream, frameTypes } from './raw-http2.ts';
+import type { RawHttp2Client } from './raw-http2-client.ts';
+
+/** What a served stream was told. */
+export interface Served {
+  readonly stream: Http2Stream;
+  readonly path: string;
+  bytes: number;
+  halfClosed: boolean;
+  over: number | undefined;
+}
+
+const hourMs = 3_600_000;
+
+export class ConnectionServer {
+  served: Served[] = [];
+  sockets: Socket[] = [];
+  connections: Connection[] = [];
+  port = 0;
+  /** What all streams together may receive ahead, beyond their first windows. */
+  uploadBytes = 0;
+  /** So much later it seems to the connections. */
+  clockAheadMs = 0;
+  readonly #env: Env = this.#laterEnv();
+  #server: Server | undefined;
+
+  #laterEnv(): Env {
+    const env = systemEnv();
+    const monotonicMs = (): number => env.clock.monotonicMs() + this.clockAheadMs;
+    return { ...env, clock: { ...env.clock, monotonicMs } };
+  }
+
+  async start(options: Partial<ConnectionOptions> = {}): Promise<void> {
+    this.served = [];
+    this.sockets = [];
+    this.connections = [];
+    const uploads = new UploadBudget(this.uploadBytes);
+    const server = createServer({ noDelay: true }, (socket) => {
+      socket.on('error', () => socket.destroy());
+      this.sockets.push(socket);
+      this.connections.push(this.#connection(socket, uploads, options));
+    });
+    this.#server = server;
+    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+    this.port = (server.address() as AddressInfo).port;
+  }
+
+  #connection(socket: Socket, uploads: UploadBudget, options: Partial<ConnectionOptions>): Connection {
+    const serve = (stream: Http2Stream, { path }: { readonly path: string }): void => {
+      const one: Served = { stream, path, bytes: 0, halfClosed: false, over: undefined };
+      this.served.push(one);
+      stream.receiver = {
+        body(bytes) {
+          one.bytes += bytes.length;
+        },
+        halfClosed() {
+          one.halfClosed = true;
+        },
+        over(code) {
+          one.over = code;
+        },
+      };
+    };
+    return new ServerConnection(
+      { env: this.#env, socket, uploads, serve },
+      {
+        streamsMax: 100,
+        idleMs: hourMs,
+        ageMs: hourMs,
+        ageGraceMs: hourMs,
+        keepaliveMs: hourMs,
+        keepaliveTimeoutMs: hourMs,
+        ...options,
+      },
+    );
+  }
+
+  async stop(): Promise<void> {
+    for (const socket of this.sockets) socket.destroy();
+    await new Promise((resolve) => this.#server?.close(resolve));
+  }
+
+  /** The stream of the n-th request, once it is there. */
+  async request(n: number): Promise<Served> {
+    await expect.poll(() => this.served.length).toBeGreaterThan(n);
+    return this.served[n] as Served;
+  }
+}
+
+/** Opens a stream. Without other flags the request has no body. */
+export function open(
+  client: RawHttp2Client,
+  id: number,
+  path = '/a',
+  flags: number = endHeaders | endStream,
+): void {
+  client.send(frameTypes.headers, flags, id, callHeaders(path));
+}
+
+export const heading: Buffer = encodeFields([[':status', '200']]);
+
+export function answer({ stream }: Served, body: Uint8Array): void {
+  stream.respond(heading, false);
+  stream.write(body);
+  stream.finish('none');
+}
+
+export function bytes(length: number): Buffer {
+  return Buffer.alloc(length, 'a body that does not look the same everywhere');
+}

@@ -1,0 +1,73 @@
+/** One call of gRPC in HTTP/2 as a test writes it. */
+
+import { connect as connectHttp2, type Settings as Http2Settings } from 'node:http2';
+import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
+import { GetRequest } from '../../../src/gen/kindred/v1/kv.ts';
+import type { ErrorDetail } from '../../../src/gen/kindred/v1/types.ts';
+
+export interface RawAnswer {
+  readonly httpStatus: number | undefined;
+  readonly grpcStatus: string | undefined;
+  readonly message: string;
+  /** As Latin-1. */
+  readonly body: string;
+  readonly reset: number;
+  /** What `grpc-retry-pushback-ms` says. */
+  readonly pushback: string | undefined;
+  readonly detail: ErrorDetail | undefined;
+}
+
+/** One request in HTTP/2 as a test writes it, and how it ended. */
+export async function rawCall(
+  address: string,
+  headers: Record<string, string | string[]>,
+  sent: Uint8Array | undefined,
+  settings: Http2Settings = {},
+): Promise<RawAnswer> {
+  const session = connectHttp2(`http://${address}`, { settings });
+  session.on('error', () => {});
+  try {
+    return await new Promise<RawAnswer>((resolve) => {
+      const stream = session.request({
+        ':method': 'POST',
+        ':path': '/kindred.v1.KeyValueService/Get',
+        'content-type': 'application/grpc',
+        te: 'trailers',
+        ...headers,
+      });
+      let httpStatus: number | undefined;
+      let grpcStatus: string | undefined;
+      let message = '';
+      let pushback: string | undefined;
+      let detail: ErrorDetail | undefined;
+      const take = (received: Record<string, unknown>): void => {
+        if (received[':status'] !== undefined) httpStatus = Number(received[':status']);
+        if (received['grpc-status'] !== undefined) {
+          grpcStatus = String(received['grpc-status']);
+          message = decodeURI(String(received['grpc-message'] ?? ''));
+          pushback = received['grpc-retry-pushback-ms'] as string | undefined;
+          detail = errorDetailOf(Buffer.from(String(received[detailsTrailer] ?? ''), 'base64'));
+        }
+      };
+      stream.on('response', take);
+      stream.on('trailers', take);
+      stream.on('error', () => {});
+      let body = '';
+      stream.on('data', (data: Buffer) => {
+        body += data.toString('latin1');
+      });
+      stream.on('close', () =>
+        resolve({ httpStatus, grpcStatus, message, body, reset: stream.rstCode, pushback, detail }),
+      );
+      if (sent === undefined) stream.end();
+      else stream.end(sent);
+    });
+  } finally {
+    session.destroy();
+  }
+}
+
+/** The key `k`. */
+export const getRequest: Uint8Array = GetRequest.encode(
+  GetRequest.fromPartial({ key: { key: Buffer.from('k') } }),
+).finish();

@@ -1,0 +1,40 @@
+/** Two replicas that share all keys, and one comparison of them. */
+
+import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
+import {
+  type ComparisonCounts,
+  type ComparisonOutcome,
+  type ComparisonRequest,
+  noCounts,
+  runComparison,
+} from '../../../src/repair/anti-entropy/exchange-run.ts';
+import { bucketOf, ComparableReplica } from './comparable-replica.ts';
+
+type Options = Parameters<typeof ComparableReplica.open>[1];
+
+export const twoMembers: Options = { members: ['a', 'b'], partitions: 8, buckets: [bucketOf('default', 2)] };
+
+export async function pair(
+  options: Options = twoMembers,
+): Promise<{ readonly a: ComparableReplica; readonly b: ComparableReplica }> {
+  return { a: await ComparableReplica.open('a', options), b: await ComparableReplica.open('b', options) };
+}
+
+export async function compare(
+  from: ComparableReplica,
+  to: ComparableReplica,
+  request: Partial<ComparisonRequest> = {},
+): Promise<{ readonly outcome: ComparisonOutcome; readonly counts: ComparisonCounts }> {
+  const counts = noCounts();
+  const all = {
+    peer: to.id,
+    replication: 2,
+    scope: 'owned',
+    bucket: undefined,
+    dryRun: false,
+    throttle: unthrottled,
+    isStopped: () => false,
+    ...request,
+  } as const;
+  return { outcome: await runComparison(from.comparing(to), all, counts), counts };
+}

@@ -1,0 +1,141 @@
+/** Replicas that hints are handed over to, and the replay that does it, in steps that a test takes. */
+
+import { crc32 } from 'node:zlib';
+import { mergeRecords, type VersionedRecord } from '../../../src/core/causality/record.ts';
+import { decodeRecord } from '../../../src/core/causality/record-codec.ts';
+import type { NodeId } from '../../../src/core/identity.ts';
+import { type HintDelivery, HintReplay, type HintReplayOptions } from '../../../src/repair/hints/hint-replay.ts';
+import type { HintStore } from '../../../src/storage/stores/hint-store.ts';
+import { FakeEnv } from '../fakes/fake-env.ts';
+import { a, b, valuesOf } from './hinting-node.ts';
+
+/** A replica that takes what it is given, once it is up. */
+export class Target {
+  readonly records: Map<string, VersionedRecord> = new Map();
+  up = true;
+  answer: HintDelivery = 'confirmed';
+  deliveries = 0;
+  /** The mark that came with each. */
+  readonly marks: number[] = [];
+  before: (recordKey: Uint8Array) => Promise<void> = () => Promise.resolve();
+
+  async take(recordKey: Uint8Array, bytes: Uint8Array): Promise<HintDelivery> {
+    this.deliveries++;
+    await this.before(recordKey);
+    if (this.answer === 'confirmed') {
+      const name = Buffer.from(recordKey).toString();
+      const held = this.records.get(name);
+      const record = decodeRecord(bytes.slice(), crc32);
+      this.records.set(name, held === undefined ? record : mergeRecords(held, record, 'siblings'));
+    }
+    return this.answer;
+  }
+
+  values(name: string): readonly string[] {
+    return valuesOf(this.records.get(`default\0${name}`));
+  }
+}
+
+export interface Replaying {
+  readonly replay: HintReplay;
+  readonly replayed: string[];
+  readonly refused: string[];
+  readonly dropped: string[];
+  /** What was told of those that a client was told count. */
+  readonly countedDropped: string[];
+  /** Bytes that background work was granted, hint by hint. */
+  readonly granted: number[];
+  /** The number of the cluster map that came with each. */
+  readonly mapNumbers: number[];
+  readonly errors: unknown[];
+  /** Lets the interval pass once, and waits until nothing is on its way. */
+  look(ms?: number): Promise<void>;
+}
+
+export function startReplay(
+  hints: HintStore,
+  targets: Readonly<Record<string, Target>>,
+  options: Partial<HintReplayOptions> & {
+    readonly env?: FakeEnv;
+    readonly wallMicros?: () => number;
+    readonly homes?: readonly NodeId[] | undefined;
+    readonly mapNumber?: () => number;
+    readonly markOf?: () => number;
+    readonly take?: () => Promise<void>;
+    readonly isSettled?: () => boolean;
+    readonly isLost?: (node: NodeId) => boolean;
+  } = {},
+): Replaying {
+  const { env = new FakeEnv(), wallMicros, markOf = () => 42, take, ...bounds } = options;
+  const { timers, random, rarePath } = env;
+  const clock = wallMicros === undefined ? env.clock : { ...env.clock, wallMicros };
+  const homes = 'homes' in options ? options.homes : [a, b];
+  const dropped: string[] = [];
+  const countedDropped: string[] = [];
+  const granted: number[] = [];
+  const replayed: string[] = [];
+  const refused: string[] = [];
+  const mapNumbers: number[] = [];
+  const errors: unknown[] = [];
+  let running = 0;
+  const replay = new HintReplay(
+    {
+      hints,
+      env: { clock, timers, random, rarePath },
+      isMember: (node) => node in targets,
+      isUp: (node) => targets[node]?.up ?? false,
+      isLost: (node) => options.isLost?.(node) ?? false,
+      homesOf: () => homes,
+      mapNumber: () => options.mapNumber?.() ?? 1,
+      markOf,
+      isSettled: () => options.isSettled?.() ?? false,
+      throttle: {
+        take: async (_keys, bytes) => {
+          granted.push(bytes);
+          await take?.();
+        },
+      },
+      deliver: async (node, { recordKey, record, receiverMark }, mapNumber) => {
+        running++;
+        mapNumbers.push(mapNumber);
+        (targets[node] as Target).marks.push(receiverMark);
+        try {
+          return await (targets[node] as Target).take(recordKey, record);
+        } finally {
+          running--;
+        }
+      },
+      onDropped: (node, why) => dropped.push(`${node} ${why}`),
+      onCountedDropped: (node, count) => countedDropped.push(`${node} ${count}`),
+      onReplayed: (node, count) => replayed.push(`${node} ${count}`),
+      onRefused: (recordKey) => refused.push(Buffer.from(recordKey).toString()),
+      onError: (error) => errors.push(error),
+    },
+    {
+      intervalMs: 500,
+      bytesPerSecond: 1e9,
+      inFlightMax: 32,
+      bytesInFlightMax: 1e6,
+      ageMsMax: 3_600_000,
+      writesEndMs: 15_000,
+      ...bounds,
+    },
+  );
+  replay.start();
+  return {
+    replay,
+    replayed,
+    refused,
+    dropped,
+    countedDropped,
+    granted,
+    mapNumbers,
+    errors,
+    async look(ms = 500) {
+      env.advance(ms);
+      for (let quiet = 0; quiet < 20; quiet = running === 0 ? quiet + 1 : 0) {
+        await new Promise((resolve) => setImmediate(resolve));
+      }
+    },
+  };
+}

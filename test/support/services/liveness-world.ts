@@ -1,0 +1,77 @@
+/** A failure detector over peers that answer as a test says, and a board of verdicts that the test writes on. */
+
+import type { HeardVerdict, Verdict } from '../../../src/core/membership/verdict.ts';
+import {
+  AccrualLiveness,
+  type AccrualLivenessOptions,
+  type LivenessChange,
+} from '../../../src/membership/liveness/liveness.ts';
+import type { VerdictBoard } from '../../../src/membership/gossip/verdict-board.ts';
+import { FakeEnv } from '../fakes/fake-env.ts';
+
+export const sample = { roundTripMs: 2, clockOffsetMicros: 100, regular: true };
+
+/** A board that a test writes on. */
+class TestBoard implements VerdictBoard {
+  published: readonly Verdict[] = [];
+  announced = 0;
+  readonly incarnations: Map<string, number> = new Map();
+  readonly heard: HeardVerdict[] = [];
+  #listener: (nodes: Iterable<string>) => void = () => {};
+
+  publish(verdicts: readonly Verdict[]): void {
+    this.published = verdicts;
+  }
+  announce(incarnation: number): void {
+    this.announced = incarnation;
+  }
+  incarnationOf(node: string): number {
+    return this.incarnations.get(node) ?? 0;
+  }
+  verdictsOn(node: string): Iterable<HeardVerdict> {
+    return this.heard.filter((verdict) => verdict.node === node);
+  }
+  onNews(listener: (nodes: Iterable<string>) => void): void {
+    this.#listener = listener;
+  }
+  news(...nodes: string[]): void {
+    this.#listener(nodes);
+  }
+}
+
+export interface LivenessWorld {
+  readonly env: FakeEnv;
+  readonly liveness: AccrualLiveness;
+  readonly board: TestBoard;
+  readonly changes: LivenessChange[];
+  /** `n2 through n3,n4`, in order. */
+  readonly probes: string[];
+  /** Lets time pass while these nodes answer every 500 ms. */
+  pass(durationMs: number, answering: readonly string[]): void;
+}
+
+export function livenessWorld(
+  peers: readonly string[],
+  options: Partial<AccrualLivenessOptions> = {},
+): LivenessWorld {
+  const env = new FakeEnv();
+  const board = new TestBoard();
+  const probes: string[] = [];
+  const liveness = new AccrualLiveness(
+    { env, board, askToProbe: (node, helpers) => probes.push(`${node} through ${helpers.join()}`) },
+    { self: 'n1', peers, ...options },
+  );
+  const changes: LivenessChange[] = [];
+  liveness.onChange((change) => changes.push(change));
+  liveness.start();
+  const pass = (durationMs: number, answering: readonly string[]): void => {
+    for (let t = 0; t < durationMs; t += 500) {
+      env.advance(500);
+      for (const node of answering) liveness.heartbeatAnswered(node, sample);
+    }
+  };
+  return { env, liveness, board, changes, probes, pass };
+}
+
+export const steps = (changes: readonly LivenessChange[]): string[] =>
+  changes.map(({ node, to }) => `${node} ${to}`);

@@ -1,0 +1,53 @@
+/** Scans of a `MemoryCoordination`: all keys lie in the second of four partitions, and are read one by one. */
+
+import { crc32 } from 'node:zlib';
+import type { ScanDependencies } from '../../../src/api/scan/scan-stream.ts';
+import { compareBytes } from '../../../src/core/bytes.ts';
+import type { Strength } from '../../../src/core/coordinator/consistency-level.ts';
+import { partitionId } from '../../../src/core/identity.ts';
+import { isInRange } from '../../../src/core/scan/key-range.ts';
+import { scanTokenForm } from '../../../src/core/scan/resume-token.ts';
+import { StreamTokens } from '../../../src/core/scan/stream-tokens.ts';
+import { digest64 } from '../../../src/env/xxhash.ts';
+import type { FoundKey } from '../../../src/scan/partition-scan.ts';
+import type { RangeScanOptions, ScanBucket } from '../../../src/scan/range-scan.ts';
+import type { MemoryCoordination } from './memory-coordination.ts';
+
+const partitions = 4;
+const full = partitionId(1);
+
+export function memoryScans({ records }: Pick<MemoryCoordination, 'records'>): ScanDependencies {
+  const scanBucket: ScanBucket = async function* <Read>(
+    _bucket: string,
+    _strength: Strength,
+    { range, from, read }: Omit<RangeScanOptions<Read>, 'ownersOf'>,
+  ) {
+    for (let at = from.partition; at < partitions; at++) {
+      const partition = partitionId(at);
+      const { after } = partition === from.partition ? from : { after: undefined };
+      const keys = [...records.keys()]
+        .map((name) => Buffer.from(name, 'latin1'))
+        .filter((key) => partition === full && isInRange(range, key))
+        .filter((key) => after === undefined || compareBytes(after, key) < 0)
+        .sort(compareBytes);
+      const found: FoundKey<Read>[] = [];
+      for (const recordKey of keys) {
+        const value = await read(recordKey);
+        if (value !== undefined) found.push({ kind: 'read', recordKey, read: value });
+      }
+      const isLast = at === partitions - 1;
+      yield {
+        partition,
+        found,
+        next: isLast ? undefined : { partition: partitionId(at + 1), after: undefined },
+      };
+    }
+  };
+  const resumeTokens = new StreamTokens(
+    scanTokenForm(partitions),
+    new TextEncoder().encode('test'),
+    digest64,
+    crc32,
+  );
+  return { scanBucket, resumeTokens, partitions };
+}

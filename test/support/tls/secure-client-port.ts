@@ -1,0 +1,63 @@
+/** A client port behind a gate, with certificates of a test. */
+
+import { systemEnv } from '../../../src/env/system-env.ts';
+import { createLogger } from '../../../src/observe/log.ts';
+import { Certificates } from '../../../src/tls/certificates.ts';
+import { Gate, type GateOptions } from '../../../src/tls/gate.ts';
+import type { KeyPair } from '../../../src/tls/issue-certificate.ts';
+import { type ClientPort, type ClientPortOptions, startClientPort } from '../grpc/client-port.ts';
+import { type TestAuthority, TestCredentials } from './test-authority.ts';
+
+export interface SecureClientPort extends ClientPort {
+  readonly gate: Gate;
+  readonly credentials: TestCredentials;
+  readonly certificates: Certificates;
+  /** Why connections were not let in. */
+  readonly refused: readonly string[];
+  /** The log of the port, a JSON object a line. */
+  readonly log: readonly string[];
+}
+
+/** The port asks for TLS, and for no certificates of clients, unless `rules` say otherwise. It shows `own`, or a good certificate. */
+export async function startSecureClientPort(
+  authority: TestAuthority,
+  rules: Partial<GateOptions> = {},
+  options: ClientPortOptions = {},
+  own?: KeyPair,
+): Promise<SecureClientPort> {
+  const credentials = new TestCredentials();
+  credentials.write(own ?? (await authority.issue('node', 'n1')), authority.certificate);
+  const env = systemEnv();
+  const lines: string[] = [];
+  const log = createLogger(
+    { level: 'warn', format: 'json' },
+    { node: 'n1', target: { write: (line) => lines.push(line) } },
+  );
+  const certificates = new Certificates({ env, log }, { files: credentials.files, reloadMs: 3_600_000 });
+  const refused: string[] = [];
+  const gate = new Gate(
+    { env, log, certificates, refused: (reason) => refused.push(reason) },
+    {
+      tls: 'required',
+      certificates: 'off',
+      advice: { plainText: 'connect with TLS, and give --ca', noCertificate: 'give --cert' },
+      protocol: 'h2',
+      handshakesMax: 10,
+      handshakeMsMax: 60_000,
+      ...rules,
+    },
+  );
+  const port = await startClientPort({ ...options, gate });
+  return Object.assign(port, {
+    gate,
+    credentials,
+    certificates,
+    refused,
+    log: lines,
+    stop: async () => {
+      certificates.stop();
+      await port.server.close();
+      credentials.remove();
+    },
+  });
+}

@@ -1,0 +1,52 @@
+import { expect, test } from 'vitest';
+import { type AnswerLog, noticedIn } from './response-log.ts';
+
+/** Answers as [when, after how long, is it a write]. */
+function log(
+  answers: readonly (readonly [endedMs: number, tookMs: number, isWrite: 0 | 1])[],
+  failures: AnswerLog['failures'] = [],
+): AnswerLog {
+  return {
+    endedMs: Float64Array.from(answers, ([endedMs]) => endedMs),
+    tookMs: Float32Array.from(answers, ([, tookMs]) => tookMs),
+    isWrite: Uint8Array.from(answers, ([, , isWrite]) => isWrite),
+    failures,
+  };
+}
+
+test('reads and writes have latencies of their own, and the slowest of a hundred is not in the 99th percentile', () => {
+  const reads = Array.from({ length: 200 }, (_, index) => [index, index === 150 ? 90 : 1, 0] as const);
+  const noticed = noticedIn(log([...reads, [200, 7, 1]]), { fromMs: 0, untilMs: 201 });
+  expect(noticed).toMatchObject({ operations: 200, readP99Ms: 1, writeP99Ms: 7 });
+});
+
+test('an operation that a stall held up until after the span counts in the span in which it was due', () => {
+  const stalled = log([
+    [10, 1, 0],
+    [500, 480, 0],
+    [501, 1, 0],
+  ]);
+  expect(noticedIn(stalled, { fromMs: 0, untilMs: 100 })).toMatchObject({ operations: 2, readP99Ms: 480 });
+  expect(noticedIn(stalled, { fromMs: 100, untilMs: 600 })).toMatchObject({ operations: 1, readP99Ms: 1 });
+});
+
+test('the longest time without any answer, of whatever kind, up to the ends of the span', () => {
+  const answers = log([
+    [110, 1, 0],
+    [150, 1, 1],
+    [170, 1, 0],
+  ]);
+  expect(noticedIn(answers, { fromMs: 100, untilMs: 180 }).longestGapMs).toBe(40);
+  expect(noticedIn(answers, { fromMs: 100, untilMs: 300 }).longestGapMs).toBe(130);
+});
+
+test('failures count when they happened, and have no latency', () => {
+  const failed = log(
+    [[50, 1, 0]],
+    [
+      { atMs: 20, why: '14' },
+      { atMs: 120, why: '14' },
+    ],
+  );
+  expect(noticedIn(failed, { fromMs: 0, untilMs: 100 })).toMatchObject({ operations: 1, failed: 1 });
+});
