@@ -59,10 +59,10 @@ measuring('compare', 'Kindred beside etcd and a no-op, row by row (the default);
   .option('--write-ratios', 'measure the ratios to the floor, and write bench/ratios.json')
   .action(async (flags: CommonFlags & CompareFlags) => {
     const times = timesOf(flags, { seconds: 1.2, warmUpMs: 500, rounds: 3 });
-    const { connections: lanes, streams, only } = flags;
+    const { connections: workers, streams, only } = flags;
     const options: CompareOptions = {
       ...times,
-      lanes,
+      lanes: workers,
       streams,
       chosen: (name) => only === undefined || name.includes(only),
     };

@@ -9,7 +9,7 @@ import type { LoadJob } from './load/load-job.ts';
 import { epochMs, type Samples, type Window } from './measurement.ts';
 import type { PipelineRow, Row, UnaryRow } from './report/rows.ts';
 import type { UnaryClients } from './load/unary-call.ts';
-import { BusyError, type Lane, runH2load } from './load/unary-driver.ts';
+import { BusyError, type Worker, runH2load } from './load/unary-driver.ts';
 
 export interface MeasureDependencies {
   readonly clients: UnaryClients;
@@ -102,19 +102,19 @@ async function prepareUnary(
   options: MeasureOptions,
 ): Promise<Load> {
   const endpoints = row.through === 'all' ? cluster.endpoints : cluster.endpoints.slice(0, 1);
-  const lanes = await Promise.all(
-    Array.from({ length: options.lanes }, async (_, index): Promise<Lane> => {
+  const workers = await Promise.all(
+    Array.from({ length: options.lanes }, async (_, index): Promise<Worker> => {
       const endpoint = endpoints[index % endpoints.length] as string;
       if (row.prepare !== undefined) await clients.call(endpoint, row.prepare(index));
       const request = row.request(index);
-      const answer = await clients.call(endpoint, request);
-      return { endpoint, request, answerBytes: answer.length };
+      const response = await clients.call(endpoint, request);
+      return { endpoint, request, responseBytes: response.length };
     }),
   );
   const { streams } = options;
   if (options.unaryDriver === 'h2load')
-    return (window) => runH2load({ lanes, streams, window }, { directory });
-  const sent = lanes.map(({ endpoint, request }) => ({ endpoint, ...request }));
+    return (window) => runH2load({ lanes: workers, streams, window }, { directory });
+  const sent = workers.map(({ endpoint, request }) => ({ endpoint, ...request }));
   const driver = await startDriver({ kind: 'unary', lanes: sent, streams });
   return (window) => driver.run(window);
 }

@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { answersNeeded, type ConsistencyLevel } from '../src/core/coordinator/consistency-level.ts';
+import { responsesNeeded, type ConsistencyLevel } from '../src/core/coordinator/consistency-level.ts';
 
 const page = readFileSync(new URL('../docs/concepts/consistency.md', import.meta.url), 'utf8');
 const table = page.slice(page.indexOf('## Levels'), page.indexOf('## Choose your levels'));
@@ -37,9 +37,9 @@ test('the table has every level, with the replicas that it needs of three', () =
   const rows = rowsOf(2);
   expect([...rows.keys()].sort()).toEqual(levels.map(nameOf).sort());
   for (const level of levels) {
-    const needed = answersNeeded({ kind: 'level', level }, 3, 'write');
-    expect(needed, level).toMatchObject({ kind: 'required', answers: rows.get(nameOf(level))?.count });
-    const readable = answersNeeded({ kind: 'level', level }, 3, 'read').kind === 'required';
+    const needed = responsesNeeded({ kind: 'level', level }, 3, 'write');
+    expect(needed, level).toMatchObject({ kind: 'required', responses: rows.get(nameOf(level))?.count });
+    const readable = responsesNeeded({ kind: 'level', level }, 3, 'read').kind === 'required';
     expect(rows.get(nameOf(level))?.row, level).toContain(readable ? '| yes | yes |' : '| no | yes |');
   }
 });
@@ -48,9 +48,9 @@ test('the table says how many of three replicas may be down', () => {
   const rows = rowsOf(5);
   for (const level of levels) {
     if (level === 'any') continue;
-    const needed = answersNeeded({ kind: 'level', level }, 3, 'write');
+    const needed = responsesNeeded({ kind: 'level', level }, 3, 'write');
     const down = rows.get(nameOf(level))?.count as number;
-    expect(needed, level).toMatchObject({ kind: 'required', answers: 3 - down });
+    expect(needed, level).toMatchObject({ kind: 'required', responses: 3 - down });
   }
 });
 

@@ -53,9 +53,9 @@ export async function runCompare(session: Session, options: CompareOptions): Pro
     const results = [...rounds].map(
       ([row, measured]): RowResult => ({ row, rounds: measured, median: mediansOf(measured) }),
     );
-    const { lanes, streams, windowMs } = options;
+    const { lanes: workers, streams, windowMs } = options;
     say(
-      `\nmedians of ${options.rounds} rounds of ${windowMs / 1000} s; unary: ${lanes} connections with ${streams} calls in flight ` +
+      `\nmedians of ${options.rounds} rounds of ${windowMs / 1000} s; unary: ${workers} connections with ${streams} calls in flight ` +
         `(${h2load === undefined ? 'grpc-js' : `h2load ${h2load}`}); Kindred on ${session.engine}` +
         `${etcd === undefined ? '' : `; etcd ${etcd}`}; three nodes each, all on this machine\n`,
     );
@@ -123,10 +123,10 @@ function runner(session: Session, options: CompareOptions): Runner {
       'h2load is not installed (Debian: apt install nghttp2-client): unary calls come from grpc-js, which costs much more',
     );
   }
-  const { lanes, streams } = options;
+  const { lanes: workers, streams } = options;
   return Object.assign(
     (row: Row, cluster: Cluster, { warmUpMs, windowMs }: { warmUpMs: number; windowMs: number }) =>
-      measure(row, cluster, { clients, directory }, { lanes, streams, unaryDriver, warmUpMs, windowMs }),
+      measure(row, cluster, { clients, directory }, { lanes: workers, streams, unaryDriver, warmUpMs, windowMs }),
     { close: () => clients.close() },
   );
 }

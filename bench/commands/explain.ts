@@ -141,10 +141,10 @@ function causeCells(
   { cause, share, longestMs, example }: CauseShare,
   nodes: readonly NodeHistory[],
 ): string[] {
-  const { node, dueMs, answeredMs } = example;
+  const { node, dueMs, respondedMs } = example;
   return [
     cause,
-    `${(answeredMs - dueMs).toFixed(0)} ms at ${nodes[node]?.name}, ${new Date(dueMs).toISOString().slice(11, 23)}`,
+    `${(respondedMs - dueMs).toFixed(0)} ms at ${nodes[node]?.name}, ${new Date(dueMs).toISOString().slice(11, 23)}`,
     `${(share * 100).toFixed(0)} %`,
     longestMs.toFixed(0),
   ];

@@ -8,7 +8,7 @@ import type { Cluster } from '../targets/cluster.ts';
 import { startDriver } from '../load/driver.ts';
 import { fillOnce } from '../interleaved.ts';
 import { type LoadSpec, type LoadTimes, load, plainLoad, residentBytes } from './load.ts';
-import { openLane } from '../load/load-generator.ts';
+import { openWorker } from '../load/load-generator.ts';
 import type { LoadSecond } from '../load/load-job.ts';
 import { epochMs } from '../measurement.ts';
 import { type Session, say, tell } from '../session.ts';
@@ -219,17 +219,17 @@ async function readerThatStops(cluster: Cluster): Promise<SlowReaderResult> {
   const [first] = cluster.processes;
   const lookAt = (): number => first?.memory()?.residentBytes ?? 0;
   const residentBytesBefore = lookAt();
-  const lane = await openLane(endpoint, { ...spec, kind: 'load', endpoints: [endpoint] });
-  lane.stopReading();
+  const worker = await openWorker(endpoint, { ...spec, kind: 'load', endpoints: [endpoint] });
+  worker.stopReading();
   let requests = 0;
-  while (requests < slowRequests && lane.free > 0) lane.send('read', requests++ % slowKeys, () => {});
+  while (requests < slowRequests && worker.free > 0) worker.send('read', requests++ % slowKeys, () => {});
   let residentBytesMax = residentBytesBefore;
   const untilMs = performance.now() + slowSeconds * 1000;
   while (performance.now() < untilMs) {
     residentBytesMax = Math.max(residentBytesMax, lookAt());
     await sleep(lookMs);
   }
-  lane.close();
+  worker.close();
   return { requests, askedBytes: requests * slowValueBytes, residentBytesBefore, residentBytesMax };
 }
 

@@ -143,7 +143,7 @@ async function oneRound(
   for (const [name, spec] of Object.entries(rows)) {
     const figures = await load(kindred, spec, options);
     good &&= figures.operations > 0 && figures.failures <= figures.operations * failedShareMax;
-    const wrong = Object.keys(figures.failuresByCode).filter((code) => code !== refusedCode);
+    const wrong = Object.keys(figures.failuresByCode).filter((code) => code !== rejectedCode);
     if (wrong.length > 0) throw new Error(`${name}: ${JSON.stringify(figures.failuresByCode)}`);
     addRatios(ratios, name, figures, under);
   }
@@ -151,7 +151,7 @@ async function oneRound(
 }
 
 /** RESOURCE_EXHAUSTED. */
-const refusedCode = '8';
+const rejectedCode = '8';
 const failedShareMax = 0.01;
 
 /** Long enough for V8 to compile what is hot. */

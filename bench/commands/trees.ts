@@ -204,7 +204,7 @@ interface PutTarget {
 
 /** Puts at random keys, each fsynced, as many at once as a busy node has. */
 async function put({ replica, firstKey }: PutTarget, windowMs: number): Promise<Putting> {
-  const options = { sync: true, forgetDamaged: false };
+  const options = { sync: true, forgetCorrupt: false };
   for (let wait = replica.prepare(); wait !== undefined; wait = replica.prepare()) await wait;
   const intent = {
     value,

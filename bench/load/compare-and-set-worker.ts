@@ -5,7 +5,7 @@
 
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import { PutRequest, PutResponse } from '../../src/gen/kindred/v1/kv.ts';
-import type { Lane } from './worker.ts';
+import type { Worker } from './worker.ts';
 import type { LoadJob } from './load-job.ts';
 import { keyName } from './request-template.ts';
 import { etcdGet, etcdPut, kindredPutPath, randomValue, type UnaryRequest } from './requests.ts';
@@ -20,10 +20,10 @@ interface Attempt {
 /** How one system is asked. */
 interface Swap {
   request(key: string, value: Uint8Array, revision: number): UnaryRequest;
-  answer(bytes: Uint8Array): Attempt;
+  response(bytes: Uint8Array): Attempt;
 }
 
-export async function openCompareAndSetLane(endpoint: string, job: LoadJob): Promise<Lane> {
+export async function openCompareAndSetWorker(endpoint: string, job: LoadJob): Promise<Worker> {
   const clients = new UnaryClients();
   const swap = job.target === 'etcd' ? etcd : kindred(job.bucket ?? '');
   const value = randomValue(job.valueBytes);
@@ -31,7 +31,7 @@ export async function openCompareAndSetLane(endpoint: string, job: LoadJob): Pro
   const replace = async (key: number): Promise<void> => {
     for (;;) {
       const request = swap.request(keyName(job.valueBytes, key), value, revisions.get(key) ?? 0);
-      const { isApplied, revision } = swap.answer(await clients.call(endpoint, request));
+      const { isApplied, revision } = swap.response(await clients.call(endpoint, request));
       revisions.set(key, revision);
       if (isApplied) return;
     }
@@ -61,7 +61,7 @@ function kindred(bucket: string): Swap {
       });
       return { path: kindredPutPath, message: PutRequest.encode(message).finish() };
     },
-    answer(bytes) {
+    response(bytes) {
       const { applied = false, revision = 0 } = PutResponse.decode(bytes);
       return { isApplied: applied, revision };
     },
@@ -73,7 +73,7 @@ const txn = { compare: 1, success: 2, failure: 3 } as const;
 const compare = { target: 2, key: 3, modRevision: 6 } as const;
 const compareModRevision = 2;
 const operation = { range: 1, put: 2 } as const;
-const answered = { header: 1, succeeded: 2, responses: 3 } as const;
+const responded = { header: 1, succeeded: 2, responses: 3 } as const;
 
 const etcd: Swap = {
   request(key, value, revision) {
@@ -91,10 +91,10 @@ const etcd: Swap = {
     writer.join();
     return { path: '/etcdserverpb.KV/Txn', message: writer.finish() };
   },
-  answer(bytes) {
-    const isApplied = numberAt(bytes, [answered.succeeded]) === 1;
+  response(bytes) {
+    const isApplied = numberAt(bytes, [responded.succeeded]) === 1;
     // Of the whole store after a put, and of the key where it was read: ResponseOp.response_range.kvs.mod_revision.
-    const revision = numberAt(bytes, isApplied ? [answered.header, 3] : [answered.responses, 1, 2, 3]);
+    const revision = numberAt(bytes, isApplied ? [responded.header, 3] : [responded.responses, 1, 2, 3]);
     return { isApplied, revision };
   },
 };

@@ -76,11 +76,11 @@ class LoadProcess implements ClusterDriver {
   }
 
   async open(job: LoadJob): Promise<Driver<LoadSamples>> {
-    await this.#answer(openLine(job));
+    await this.#response(openLine(job));
     return {
       run: async (window) => {
         const line = window === undefined ? 'once' : `run ${window.fromMs} ${window.untilMs}`;
-        return samplesOf(job, JSON.parse(await this.#answer(line)) as CassandraFigures);
+        return samplesOf(job, JSON.parse(await this.#response(line)) as CassandraFigures);
       },
     };
   }
@@ -99,7 +99,7 @@ class LoadProcess implements ClusterDriver {
     return value;
   }
 
-  #answer(line: string): Promise<string> {
+  #response(line: string): Promise<string> {
     this.#child.stdin?.write(`${line}\n`);
     return this.line();
   }

@@ -32,12 +32,12 @@ function fields(path: string): HeaderFields {
   ];
 }
 
-interface Answer {
+interface Response {
   readonly body: Buffer;
   readonly failure: string | undefined;
 }
 
-function call(connection: Http2Connection, path: HeaderFields, message: Buffer): Promise<Answer> {
+function call(connection: Http2Connection, path: HeaderFields, message: Buffer): Promise<Response> {
   const chunks: Buffer[] = [];
   return new Promise((resolve) => {
     connection.start(path, message, true, {
@@ -82,9 +82,9 @@ test('a server that decodes headers understands indexes that move as others are 
 test('sends no more than the windows of the server allow, and all in the end', async () => {
   const connection = await connected(echo, { initialWindowSize: 1_000 });
   const messages = [1, 2, 3].map((fill) => Buffer.alloc(200_000, fill));
-  const answers = await Promise.all(messages.map((message) => call(connection, fields('/0'), message)));
-  expect(answers.map(({ failure }) => failure)).toEqual([undefined, undefined, undefined]);
-  for (const [index, { body }] of answers.entries())
+  const responses = await Promise.all(messages.map((message) => call(connection, fields('/0'), message)));
+  expect(responses.map(({ failure }) => failure)).toEqual([undefined, undefined, undefined]);
+  for (const [index, { body }] of responses.entries())
     expect(body.equals(messages[index] as Buffer)).toBe(true);
   connection.close();
 });

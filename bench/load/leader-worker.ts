@@ -8,11 +8,11 @@ import { createChannel, createClient } from 'nice-grpc';
 import { PlacementTable } from '../../clients/typescript/src/routing.ts';
 import { TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
 import { Http2Connection } from './http2-connection.ts';
-import type { Lane } from './worker.ts';
+import type { Worker } from './worker.ts';
 import type { LoadJob } from './load-job.ts';
 import { keyName } from './request-template.ts';
 import { grpcFrame } from './requests.ts';
-import { openUnaryLane } from './unary-worker.ts';
+import { openUnaryWorker } from './unary-worker.ts';
 
 /** Which of the endpoints leads a key. */
 export type LeaderOf = (key: number) => number;
@@ -23,18 +23,18 @@ export async function leaderOf(job: LoadJob): Promise<LeaderOf> {
 }
 
 /** With a connection to each endpoint. */
-export async function openLeaderLane(job: LoadJob, leader: LeaderOf): Promise<Lane> {
-  const lanes = await Promise.all(job.endpoints.map((endpoint) => openUnaryLane(endpoint, job)));
+export async function openLeaderWorker(job: LoadJob, leader: LeaderOf): Promise<Worker> {
+  const workers = await Promise.all(job.endpoints.map((endpoint) => openUnaryWorker(endpoint, job)));
   return {
     get free() {
-      return Math.min(...lanes.map(({ free }) => free));
+      return Math.min(...workers.map(({ free }) => free));
     },
-    send: (kind, key, done) => lanes[leader(key)]?.send(kind, key, done),
+    send: (kind, key, done) => workers[leader(key)]?.send(kind, key, done),
     stopReading() {
-      for (const lane of lanes) lane.stopReading();
+      for (const worker of workers) worker.stopReading();
     },
     close() {
-      for (const lane of lanes) lane.close();
+      for (const worker of workers) worker.close();
     },
   };
 }
@@ -67,7 +67,7 @@ const headerMember = 2;
 
 async function statusOfEtcd(endpoint: string): Promise<{ readonly member: string; readonly leader: string }> {
   const connection = await Http2Connection.open(endpoint);
-  const answer = await new Promise<Buffer>((resolve, reject) => {
+  const response = await new Promise<Buffer>((resolve, reject) => {
     const chunks: Buffer[] = [];
     const fields = [
       [':method', 'POST'],
@@ -85,7 +85,7 @@ async function statusOfEtcd(endpoint: string): Promise<{ readonly member: string
   });
   connection.close();
   const found = { member: '', leader: '' };
-  readFields(answer, (field, reader) => {
+  readFields(response, (field, reader) => {
     if (field === statusLeader) found.leader = String(reader.uint64());
     else if (field !== statusHeader) return false;
     else

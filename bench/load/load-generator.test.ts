@@ -15,8 +15,8 @@ test('a stall of the server is in the latencies of all operations that were due 
     stream.on('end', () => {
       const nowMs = epochMs();
       const stalled = nowMs >= stall.fromMs && nowMs < stall.untilMs;
-      if (stalled) setTimeout(() => answer(stream), stall.untilMs - nowMs);
-      else answer(stream);
+      if (stalled) setTimeout(() => response(stream), stall.untilMs - nowMs);
+      else response(stream);
     });
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -39,7 +39,7 @@ test('a stall of the server is in the latencies of all operations that were due 
   expect(p50Ms).toBeLessThan(p90Ms);
 });
 
-function answer(stream: ServerHttp2Stream): void {
+function response(stream: ServerHttp2Stream): void {
   if (stream.destroyed) return;
   stream.respond({ ':status': 200 }, { waitForTrailers: true });
   stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': '0' }));

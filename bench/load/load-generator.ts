@@ -5,20 +5,20 @@
  */
 
 import { LatencyHistogram } from '../../src/cli/client/load-run.ts';
-import { openCompareAndSetLane } from './compare-and-set-worker.ts';
+import { openCompareAndSetWorker } from './compare-and-set-worker.ts';
 import { type KeyChooser, keyChooser, seededRandom } from './key-chooser.ts';
-import type { Lane } from './worker.ts';
-import { leaderOf, openLeaderLane } from './leader-worker.ts';
+import type { Worker } from './worker.ts';
+import { leaderOf, openLeaderWorker } from './leader-worker.ts';
 import { type LoadJob, type LoadSamples, type LoadSecond, txnOperations } from './load-job.ts';
 import { epochMs, type Window } from '../measurement.ts';
-import { openPipelineLane } from './pipeline-worker.ts';
-import { openRedisLane } from './redis-worker.ts';
+import { openPipelineWorker } from './pipeline-worker.ts';
+import { openRedisWorker } from './redis-worker.ts';
 import type { SlowRequest } from '../profiling/slow-causes.ts';
-import { openUnaryLane } from './unary-worker.ts';
+import { openUnaryWorker } from './unary-worker.ts';
 import { kindChooser, type OperationKind } from '../commands/ycsb.ts';
 
 /** Answers that come later than this after the end of the load count as failures. */
-const answerMsMax = 15_000;
+const responseMsMax = 15_000;
 /** Operations that are due and wait for a connection; beyond it they are shed. */
 const waitingMax = 500_000;
 const tickMs = 1;
@@ -30,36 +30,36 @@ export async function prepareLoad(
   job: LoadJob,
 ): Promise<(window: Window | undefined) => Promise<LoadSamples>> {
   const leader = job.toLeader === true ? await leaderOf(job) : undefined;
-  const lanes = await Promise.all(
+  const workers = await Promise.all(
     Array.from({ length: job.connections }, (_, index) => {
       const endpoint = job.endpoints[index % job.endpoints.length] as string;
-      return leader === undefined ? openLane(endpoint, job) : openLeaderLane(job, leader);
+      return leader === undefined ? openWorker(endpoint, job) : openLeaderWorker(job, leader);
     }),
   );
   return async (window) => {
     const from = window ?? { fromMs: epochMs(), untilMs: Number.POSITIVE_INFINITY };
-    const generator = new LoadGenerator(job, lanes, from);
+    const generator = new LoadGenerator(job, workers, from);
     try {
       return await generator.run();
     } finally {
-      for (const lane of lanes) lane.close();
+      for (const worker of workers) worker.close();
     }
   };
 }
 
-export function openLane(endpoint: string, job: LoadJob): Promise<Lane> {
-  if (job.writes === 'compare and set') return openCompareAndSetLane(endpoint, job);
+export function openWorker(endpoint: string, job: LoadJob): Promise<Worker> {
+  if (job.writes === 'compare and set') return openCompareAndSetWorker(endpoint, job);
   switch (job.target) {
     case 'kindred-pipeline':
-      return openPipelineLane(endpoint, job);
+      return openPipelineWorker(endpoint, job);
     case 'redis':
-      return openRedisLane(endpoint, job);
+      return openRedisWorker(endpoint, job);
     case 'kindred':
     case 'etcd':
     case 'etcd-txn':
     case 'no-op':
     case 'bare':
-      return openUnaryLane(endpoint, job);
+      return openUnaryWorker(endpoint, job);
     case 'cassandra':
       throw new Error('the load of Cassandra is sent by the driver of its cluster');
   }
@@ -74,12 +74,12 @@ interface Due {
 interface Sent extends Due {
   readonly sentMs: number;
   /** The place of its connection. */
-  readonly lane: number;
+  readonly worker: number;
 }
 
 class LoadGenerator {
   readonly #job: LoadJob;
-  readonly #lanes: readonly Lane[];
+  readonly #workers: readonly Worker[];
   readonly #window: Window;
   readonly #random = seededRandom(seed);
   readonly #nextKind: () => OperationKind;
@@ -100,15 +100,15 @@ class LoadGenerator {
   /** Inserts that were answered before one that was sent earlier. */
   readonly #insertedEarly = new Set<number>();
   #insertedUpTo: number;
-  #nextLane = 0;
+  #nextWorker = 0;
   #waiting: Due[] = [];
   #waitingFrom = 0;
   #idle: () => void = () => {};
   #cpuBefore = process.cpuUsage();
 
-  constructor(job: LoadJob, lanes: readonly Lane[], window: Window) {
+  constructor(job: LoadJob, workers: readonly Worker[], window: Window) {
     this.#job = job;
-    this.#lanes = lanes;
+    this.#workers = workers;
     this.#window = window;
     this.#nextKind = kindChooser(job.mix, this.#random);
     this.#keys = keyChooser(job.mix.distribution, job.keys, this.#random);
@@ -133,13 +133,13 @@ class LoadGenerator {
     });
     if (this.#job.arrivals.kind === 'open') this.#arrive(this.#job.arrivals.perSecond);
     else {
-      for (const lane of this.#lanes) {
-        for (let index = 0; index < this.#job.arrivals.inFlight; index++) this.#again(lane);
+      for (const worker of this.#workers) {
+        for (let index = 0; index < this.#job.arrivals.inFlight; index++) this.#again(worker);
       }
     }
     let giveUp: NodeJS.Timeout | undefined;
     at(untilMs, () => {
-      giveUp = setTimeout(() => this.#idle(), answerMsMax);
+      giveUp = setTimeout(() => this.#idle(), responseMsMax);
     });
     await untilIdle;
     clearTimeout(giveUp);
@@ -165,10 +165,10 @@ class LoadGenerator {
   }
 
   #due(operation: Due): void {
-    const lane = this.#waiting.length > this.#waitingFrom ? undefined : this.#freeLane();
-    if (lane !== undefined) {
+    const worker = this.#waiting.length > this.#waitingFrom ? undefined : this.#freeWorker();
+    if (worker !== undefined) {
       if (this.#counts(operation.dueMs)) this.#sendLag.add(epochMs() - operation.dueMs);
-      this.#send(lane, operation);
+      this.#send(worker, operation);
       return;
     }
     const { arrivals } = this.#job;
@@ -178,17 +178,17 @@ class LoadGenerator {
     } else this.#waiting.push(operation);
   }
 
-  #freeLane(): Lane | undefined {
-    for (let tried = 0; tried < this.#lanes.length; tried++) {
-      const lane = this.#lanes[this.#nextLane] as Lane;
-      this.#nextLane = (this.#nextLane + 1) % this.#lanes.length;
-      if (lane.free > 0) return lane;
+  #freeWorker(): Worker | undefined {
+    for (let tried = 0; tried < this.#workers.length; tried++) {
+      const worker = this.#workers[this.#nextWorker] as Worker;
+      this.#nextWorker = (this.#nextWorker + 1) % this.#workers.length;
+      if (worker.free > 0) return worker;
     }
     return undefined;
   }
 
   /** The next operation of a closed load on this lane. */
-  #again(lane: Lane): void {
+  #again(worker: Worker): void {
     if (!this.#sending) return;
     if (this.#job.arrivals.kind === 'each-once') {
       const key = this.#nextNewKey;
@@ -197,8 +197,8 @@ class LoadGenerator {
         return;
       }
       this.#nextNewKey += this.#perCall;
-      this.#send(lane, { kind: 'update', key, dueMs: epochMs() });
-    } else this.#send(lane, { ...this.#draw(), dueMs: epochMs() });
+      this.#send(worker, { kind: 'update', key, dueMs: epochMs() });
+    } else this.#send(worker, { ...this.#draw(), dueMs: epochMs() });
   }
 
   #draw(): { readonly kind: OperationKind; readonly key: number } {
@@ -206,25 +206,25 @@ class LoadGenerator {
     return { kind, key: kind === 'insert' ? this.#nextNewKey++ : this.#keys.next() };
   }
 
-  #send(lane: Lane, operation: Due): void {
+  #send(worker: Worker, operation: Due): void {
     this.#inFlight++;
-    const sent = { ...operation, sentMs: epochMs(), lane: this.#lanes.indexOf(lane) };
-    lane.send(operation.kind, operation.key, (failure) => {
+    const sent = { ...operation, sentMs: epochMs(), worker: this.#workers.indexOf(worker) };
+    worker.send(operation.kind, operation.key, (failure) => {
       this.#inFlight--;
-      this.#answered(sent, failure);
+      this.#responded(sent, failure);
       // A node that refuses is not asked a million times; an open load does not care.
-      if (failure === undefined || this.#job.arrivals.kind === 'open') this.#goOn(lane);
-      else setTimeout(() => this.#goOn(lane), restMs);
+      if (failure === undefined || this.#job.arrivals.kind === 'open') this.#goOn(worker);
+      else setTimeout(() => this.#goOn(worker), restMs);
     });
   }
 
-  #goOn(lane: Lane): void {
+  #goOn(worker: Worker): void {
     if (this.#job.arrivals.kind !== 'open') {
       // A connection that is gone would fail for ever.
-      if (lane.free > 0) this.#again(lane);
+      if (worker.free > 0) this.#again(worker);
     } else {
-      while (this.#waitingFrom < this.#waiting.length && lane.free > 0) {
-        this.#send(lane, this.#waiting[this.#waitingFrom++] as Due);
+      while (this.#waitingFrom < this.#waiting.length && worker.free > 0) {
+        this.#send(worker, this.#waiting[this.#waitingFrom++] as Due);
       }
       if (this.#waitingFrom > 10_000) {
         this.#waiting = this.#waiting.slice(this.#waitingFrom);
@@ -243,7 +243,7 @@ class LoadGenerator {
     }
   }
 
-  #answered({ kind, key, dueMs, sentMs, lane }: Sent, failure: string | undefined): void {
+  #responded({ kind, key, dueMs, sentMs, worker }: Sent, failure: string | undefined): void {
     const nowMs = epochMs();
     const tookMs = nowMs - dueMs;
     // Also one that failed, or nothing after it would ever be read: its readers fail too, and both are counted.
@@ -260,8 +260,8 @@ class LoadGenerator {
     this.#operations += this.#perCall;
     this.#all.add(tookMs);
     if (this.#job.slowestShare !== undefined) {
-      const node = lane % this.#job.endpoints.length;
-      this.#each.push({ isWrite: kind !== 'read', node, dueMs, sentMs, answeredMs: nowMs });
+      const node = worker % this.#job.endpoints.length;
+      this.#each.push({ isWrite: kind !== 'read', node, dueMs, sentMs, respondedMs: nowMs });
     }
     let histogram = this.#byKind.get(kind);
     if (histogram === undefined) {
@@ -323,7 +323,7 @@ class LoadGenerator {
 
   #slowest(): readonly SlowRequest[] {
     const count = Math.ceil(this.#each.length * (this.#job.slowestShare ?? 0));
-    const tookMs = ({ dueMs, answeredMs }: SlowRequest): number => answeredMs - dueMs;
+    const tookMs = ({ dueMs, respondedMs }: SlowRequest): number => respondedMs - dueMs;
     return this.#each.sort((a, b) => tookMs(b) - tookMs(a)).slice(0, count);
   }
 }

@@ -6,7 +6,7 @@
 import { ItemStatus } from '../../src/gen/kindred/v1/types.ts';
 import type { HeaderFields } from './hpack-static.ts';
 import { Http2Connection } from './http2-connection.ts';
-import { contextOf, type Done, type Lane, nothingFound, varint, varintBytes, writeVarint } from './worker.ts';
+import { contextOf, type Done, type Worker, nothingFound, varint, varintBytes, writeVarint } from './worker.ts';
 import type { LoadJob } from './load-job.ts';
 import type { RequestTemplate } from './request-template.ts';
 import { templatesOf } from './templates.ts';
@@ -30,16 +30,16 @@ const inFlightMax = 4_096;
 
 interface Pending {
   readonly done: Done;
-  readonly answerBytesMin: number;
+  readonly responseBytesMin: number;
   readonly answered: ((result: Buffer) => void) | undefined;
 }
 
-export async function openPipelineLane(endpoint: string, job: LoadJob): Promise<Lane> {
+export async function openPipelineWorker(endpoint: string, job: LoadJob): Promise<Worker> {
   const connection = await Http2Connection.open(endpoint);
-  return new PipelineLane(connection, endpoint, job);
+  return new PipelineWorker(connection, endpoint, job);
 }
 
-class PipelineLane implements Lane {
+class PipelineWorker implements Worker {
   readonly #connection: Http2Connection;
   readonly #stream: number;
   readonly #read: RequestTemplate;
@@ -78,7 +78,7 @@ class PipelineLane implements Lane {
     return this.#ended ? 0 : inFlightMax - this.#pending.size;
   }
 
-  send(kind: Parameters<Lane['send']>[0], key: number, done: Done): void {
+  send(kind: Parameters<Worker['send']>[0], key: number, done: Done): void {
     if (kind === 'read') this.#operation(getTag, this.#read, key, done);
     else if (kind !== 'readModifyWrite') this.#operation(this.#writeTag, this.#write, key, done);
     else {
@@ -101,11 +101,11 @@ class PipelineLane implements Lane {
     template: RequestTemplate,
     key: number,
     done: Done,
-    answered?: (result: Buffer) => void,
+    responded?: (result: Buffer) => void,
     context?: Buffer,
   ): void {
     const id = this.#nextId++;
-    this.#pending.set(id, { done, answered, answerBytesMin: tag === getTag ? this.#valueBytes : 0 });
+    this.#pending.set(id, { done, answered: responded, responseBytesMin: tag === getTag ? this.#valueBytes : 0 });
     const contextBytes = context === undefined ? 0 : 1 + varintBytes(context.length) + context.length;
     const requestBytes = template.bytes + contextBytes;
     const operationBytes = 2 + varintBytes(id) + varintBytes(requestBytes) + requestBytes;
@@ -162,7 +162,7 @@ class PipelineLane implements Lane {
     let at = from;
     let id = 0;
     let failure: string | undefined;
-    let answerAt = end;
+    let responseAt = end;
     while (at < end) {
       const tag = message[at] as number;
       const [value, after] = varint(message, at + 1);
@@ -174,16 +174,16 @@ class PipelineLane implements Lane {
       if (tag === statusTag) {
         const { code } = ItemStatus.decode(message.subarray(at, at + value));
         if (code !== 0) failure = String(code);
-      } else answerAt = at;
+      } else responseAt = at;
       at += value;
     }
     const pending = this.#pending.get(id);
     if (pending === undefined) return;
     this.#pending.delete(id);
     if (failure !== undefined) pending.done(failure);
-    else if (end - answerAt < pending.answerBytesMin) pending.done(nothingFound);
+    else if (end - responseAt < pending.responseBytesMin) pending.done(nothingFound);
     else if (pending.answered === undefined) pending.done(undefined);
-    else pending.answered(message.subarray(answerAt, end));
+    else pending.answered(message.subarray(responseAt, end));
   }
 
   #end(failure: string): void {

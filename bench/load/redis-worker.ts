@@ -1,7 +1,7 @@
 /** A lane to Redis: SET and GET in RESP, pipelined as Redis means it; answers come in the order of the commands. */
 
 import { connect, type Socket } from 'node:net';
-import { type Done, type Lane, nothingFound } from './worker.ts';
+import { type Done, type Worker, nothingFound } from './worker.ts';
 import type { LoadJob } from './load-job.ts';
 import { keyPlaceholder, RequestTemplate } from './request-template.ts';
 import { randomValue } from './requests.ts';
@@ -11,7 +11,7 @@ const carriageReturn = 13;
 const simple = '+'.charCodeAt(0);
 const bulk = '$'.charCodeAt(0);
 
-export async function openRedisLane(endpoint: string, job: LoadJob): Promise<Lane> {
+export async function openRedisWorker(endpoint: string, job: LoadJob): Promise<Worker> {
   const [host = '', port] = endpoint.split(':');
   const socket = connect(Number(port), host);
   await new Promise<void>((resolve, reject) => {
@@ -32,10 +32,10 @@ export async function openRedisLane(endpoint: string, job: LoadJob): Promise<Lan
     { path: '', message: command(Buffer.from('SET'), key, value) },
     { valueBytes, value },
   );
-  return new RedisLane(socket, { read, write });
+  return new RedisWorker(socket, { read, write });
 }
 
-class RedisLane implements Lane {
+class RedisWorker implements Worker {
   readonly #socket: Socket;
   readonly #templates: { readonly read: RequestTemplate; readonly write: RequestTemplate };
   /** A queue: answers take from `#first` on. */
@@ -60,7 +60,7 @@ class RedisLane implements Lane {
     return this.#ended ? 0 : inFlightMax - (this.#waiting.length - this.#first);
   }
 
-  send(kind: Parameters<Lane['send']>[0], key: number, done: Done): void {
+  send(kind: Parameters<Worker['send']>[0], key: number, done: Done): void {
     if (kind !== 'readModifyWrite') {
       this.#command(kind === 'read' ? this.#templates.read : this.#templates.write, key, done);
       return;
@@ -110,12 +110,12 @@ class RedisLane implements Lane {
         if (end > bytes.length) break;
       } else if (type !== simple) failure = bytes.toString('latin1', at, lineEnd);
       at = end;
-      this.#answered(failure);
+      this.#responded(failure);
     }
     this.#rest = at === bytes.length ? undefined : bytes.subarray(at);
   }
 
-  #answered(failure: string | undefined): void {
+  #responded(failure: string | undefined): void {
     const done = this.#waiting[this.#first++];
     if (this.#first > 10_000) {
       this.#waiting = this.#waiting.slice(this.#first);

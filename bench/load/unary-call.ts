@@ -22,8 +22,8 @@ export class UnaryClients {
         asItIs,
         Buffer.from(message.buffer, message.byteOffset, message.byteLength),
         { deadline: Date.now() + timeoutMs },
-        (error: ServiceError | null, answer?: Buffer) => {
-          if (error === null && answer !== undefined) resolve(answer);
+        (error: ServiceError | null, response?: Buffer) => {
+          if (error === null && response !== undefined) resolve(response);
           else
             reject(new Error(`${path} at ${endpoint}: ${error?.message ?? 'no answer'}`, { cause: error }));
         },

@@ -21,15 +21,15 @@ const asItIs = (bytes: Buffer): Buffer => bytes;
 const timeoutMs = 10_000;
 
 /** Gets ready, and returns what runs until the window has ended and all is answered. */
-export function prepareUnary({ lanes, streams }: UnaryJob): (window: Window) => Promise<Samples> {
+export function prepareUnary({ lanes: workers, streams }: UnaryJob): (window: Window) => Promise<Samples> {
   return async (window) => {
     const recorder = new Recorder(window);
-    await Promise.all(lanes.map((lane) => runLane(lane, { streams, window, recorder })));
+    await Promise.all(workers.map((worker) => runWorker(worker, { streams, window, recorder })));
     return recorder.samples();
   };
 }
 
-async function runLane(
+async function runWorker(
   { endpoint, path, message }: UnaryJob['lanes'][number],
   work: { readonly streams: number; readonly window: Window; readonly recorder: Recorder },
 ): Promise<void> {

@@ -15,15 +15,15 @@ import { epochMs, Recorder, type Samples, type Window } from '../measurement.ts'
 import { grpcFrame, type UnaryRequest } from './requests.ts';
 
 /** One connection. */
-export interface Lane {
+export interface Worker {
   readonly endpoint: string;
   readonly request: UnaryRequest;
-  /** Length of an encoded answer to this request that was OK: see `checkAnswers`. */
-  readonly answerBytes: number;
+  /** Length of an encoded answer to this request that was OK: see `checkResponses`. */
+  readonly responseBytes: number;
 }
 
 export interface UnaryLoad {
-  readonly lanes: readonly Lane[];
+  readonly lanes: readonly Worker[];
   /** Calls in flight on each lane. */
   readonly streams: number;
   readonly window: Window;
@@ -37,7 +37,7 @@ const run = promisify(execFile);
 const tailMs = 150;
 const logBytesMax = 64 * 1024 * 1024;
 /** Answers may be this much shorter than the one that was looked at: clocks and counters vary in length. */
-const answerShareMin = 0.9;
+const responseShareMin = 0.9;
 
 /** The version of h2load on the path, or `undefined` when there is none. */
 export async function h2loadVersion(): Promise<string | undefined> {
@@ -52,8 +52,8 @@ export async function h2loadVersion(): Promise<string | undefined> {
 export async function runH2load(load: UnaryLoad, options: { readonly directory: string }): Promise<Samples> {
   const recorder = new Recorder(load.window);
   const outcomes = await Promise.allSettled(
-    load.lanes.map((lane, index) =>
-      runLane(lane, join(options.directory, `lane-${index}`), { load, recorder }),
+    load.lanes.map((worker, index) =>
+      runWorker(worker, join(options.directory, `lane-${index}`), { load, recorder }),
     ),
   );
   const failed = outcomes.find((outcome) => outcome.status === 'rejected');
@@ -61,15 +61,15 @@ export async function runH2load(load: UnaryLoad, options: { readonly directory: 
   return recorder.samples();
 }
 
-async function runLane(
-  lane: Lane,
+async function runWorker(
+  worker: Worker,
   path: string,
   { load, recorder }: { readonly load: UnaryLoad; readonly recorder: Recorder },
 ): Promise<void> {
   const { window, streams } = load;
   const bodyPath = `${path}.body`;
   const logPath = `${path}.log`;
-  await writeFile(bodyPath, grpcFrame(lane.request.message));
+  await writeFile(bodyPath, grpcFrame(worker.request.message));
   const nowMs = epochMs();
   const h2load = run('h2load', [
     ...['--clients=1', '--threads=1', `--max-concurrent-streams=${streams}`],
@@ -77,12 +77,12 @@ async function runLane(
     ...['--header=content-type: application/grpc', '--header=te: trailers'],
     `--data=${bodyPath}`,
     `--log-file=${logPath}`,
-    `http://${lane.endpoint}${lane.request.path}`,
+    `http://${worker.endpoint}${worker.request.path}`,
   ]);
   endWithThisProcess(h2load.child);
   const { stdout } = await h2load;
   if (nowMs > window.fromMs) throw new BusyError('the machine is too busy to start h2load in time');
-  checkAnswers(stdout, lane);
+  checkResponses(stdout, worker);
   await readLog(logPath, recorder);
   await Promise.all([rm(bodyPath), rm(logPath)]);
 }
@@ -91,11 +91,11 @@ async function runLane(
  * A call that fails in gRPC is an HTTP 200 without a body: when the bodies together are as long as so many good answers,
  * the calls were OK. Throws when they were not.
  */
-function checkAnswers(output: string, lane: Lane): void {
+function checkResponses(output: string, worker: Worker): void {
   const succeeded = Number(/status codes: (\d+) 2xx/.exec(output)?.[1]);
   const others = /status codes: \d+ 2xx, (\d+) 3xx, (\d+) 4xx, (\d+) 5xx/.exec(output);
   const bytes = Number(/\((\d+)\) data/.exec(output)?.[1]);
-  const where = `${lane.request.path} at ${lane.endpoint}`;
+  const where = `${worker.request.path} at ${worker.endpoint}`;
   // The same call was answered just now.
   if (succeeded === 0) throw new BusyError(`h2load had no answers from ${where} in time`);
   if (Number.isNaN(succeeded) || Number.isNaN(bytes)) {
@@ -104,8 +104,8 @@ function checkAnswers(output: string, lane: Lane): void {
   if (others?.slice(1).some((count) => count !== '0')) {
     throw new Error(`h2load: answers other than HTTP 200 from ${where}:\n${output}`);
   }
-  const frameBytes = lane.answerBytes + 5;
-  if (bytes < succeeded * frameBytes * answerShareMin) {
+  const frameBytes = worker.responseBytes + 5;
+  if (bytes < succeeded * frameBytes * responseShareMin) {
     throw new BusyError(
       `h2load: ${succeeded} answers of ${where} have ${bytes} bytes; when all are OK each has about ${frameBytes}, so some were refused`,
     );

@@ -2,7 +2,7 @@
 
 import type { HeaderFields } from './hpack-static.ts';
 import { Http2Connection, type StreamListener } from './http2-connection.ts';
-import { contextOf, type Done, type Lane, nothingFound, varintBytes, writeVarint } from './worker.ts';
+import { contextOf, type Done, type Worker, nothingFound, varintBytes, writeVarint } from './worker.ts';
 import { type LoadJob, txnOperations } from './load-job.ts';
 import { noOpPath } from '../targets/no-op.ts';
 import { RequestTemplate } from './request-template.ts';
@@ -21,10 +21,10 @@ interface Method {
   /** How often the template is repeated, with one key after the other. */
   readonly times: number;
   /** Of the answer, when all is well. */
-  readonly answerBytesMin: number;
+  readonly responseBytesMin: number;
 }
 
-export async function openUnaryLane(endpoint: string, job: LoadJob): Promise<Lane> {
+export async function openUnaryWorker(endpoint: string, job: LoadJob): Promise<Worker> {
   const connection = await Http2Connection.open(endpoint);
   const { read, write } = methodsOf(endpoint, job);
 
@@ -32,11 +32,11 @@ export async function openUnaryLane(endpoint: string, job: LoadJob): Promise<Lan
     method: Method,
     key: number,
     done: Done,
-    then?: { readonly context?: Buffer; readonly answered?: (answer: Buffer) => void },
+    then?: { readonly context?: Buffer; readonly answered?: (response: Buffer) => void },
   ): void => {
     const message = messageOf(method, key, job.keys, then?.context);
-    const answer = new UnaryAnswer(method.answerBytesMin, done, then?.answered);
-    connection.start(method.fields, message, true, answer);
+    const response = new UnaryResponse(method.responseBytesMin, done, then?.answered);
+    connection.start(method.fields, message, true, response);
   };
 
   return {
@@ -48,9 +48,9 @@ export async function openUnaryLane(endpoint: string, job: LoadJob): Promise<Lan
       else if (kind !== 'readModifyWrite') call(write, key, done);
       else {
         call(read, key, done, {
-          answered: (answer) => {
+          answered: (response) => {
             // etcd's put replaces whatever is there.
-            const then = job.target === 'kindred' ? { context: contextOf(answer) } : {};
+            const then = job.target === 'kindred' ? { context: contextOf(response) } : {};
             call(write, key, done, then);
           },
         });
@@ -62,29 +62,29 @@ export async function openUnaryLane(endpoint: string, job: LoadJob): Promise<Lan
 }
 
 /** Waits for one answer. The body is only kept when somebody wants it. */
-class UnaryAnswer implements StreamListener {
+class UnaryResponse implements StreamListener {
   readonly #bytesMin: number;
   readonly #done: Done;
-  readonly #answered: ((answer: Buffer) => void) | undefined;
+  readonly #responded: ((response: Buffer) => void) | undefined;
   #bytes = 0;
   readonly #chunks: Buffer[] = [];
 
-  constructor(bytesMin: number, done: Done, answered: ((answer: Buffer) => void) | undefined) {
+  constructor(bytesMin: number, done: Done, responded: ((response: Buffer) => void) | undefined) {
     this.#bytesMin = bytesMin;
     this.#done = done;
-    this.#answered = answered;
+    this.#responded = responded;
   }
 
   data(chunk: Buffer): void {
     this.#bytes += chunk.length;
-    if (this.#answered !== undefined) this.#chunks.push(chunk);
+    if (this.#responded !== undefined) this.#chunks.push(chunk);
   }
 
   end(failure: string | undefined): void {
     if (failure !== undefined) this.#done(failure);
     else if (this.#bytes < this.#bytesMin) this.#done(nothingFound);
-    else if (this.#answered === undefined) this.#done(undefined);
-    else this.#answered(Buffer.concat(this.#chunks).subarray(prefixBytes));
+    else if (this.#responded === undefined) this.#done(undefined);
+    else this.#responded(Buffer.concat(this.#chunks).subarray(prefixBytes));
   }
 }
 
@@ -109,7 +109,7 @@ function messageOf({ template, times }: Method, key: number, keys: number, conte
 
 function methodsOf(endpoint: string, job: LoadJob): { readonly read: Method; readonly write: Method } {
   const { target, valueBytes, timeoutMs } = job;
-  const method = (template: RequestTemplate, times: number, answerBytesMin: number): Method => ({
+  const method = (template: RequestTemplate, times: number, responseBytesMin: number): Method => ({
     fields: [
       [':method', 'POST'],
       [':scheme', 'http'],
@@ -121,7 +121,7 @@ function methodsOf(endpoint: string, job: LoadJob): { readonly read: Method; rea
     ],
     template,
     times,
-    answerBytesMin,
+    responseBytesMin,
   });
   if (target === 'no-op' || target === 'bare') {
     const path = target === 'bare' ? noOpPath : '/grpc.health.v1.Health/Check';

@@ -5,7 +5,7 @@ import type { OperationKind } from '../commands/ycsb.ts';
 /** `failure`: a gRPC status code, or what else happened; `undefined` when all is well. */
 export type Done = (failure: string | undefined) => void;
 
-export interface Lane {
+export interface Worker {
   /** How many more operations it takes now. */
   readonly free: number;
   /** Sends one operation on key number `key` (a Txn: on as many keys from that one on as it has). */
@@ -21,16 +21,16 @@ export const nothingFound = 'nothing found';
 const contextField = 3;
 
 /** The context in an encoded GetResponse: what a write needs that supersedes what was read. */
-export function contextOf(answer: Buffer): Buffer {
+export function contextOf(response: Buffer): Buffer {
   let at = 0;
-  while (at < answer.length) {
-    const tag = answer[at++] as number;
+  while (at < response.length) {
+    const tag = response[at++] as number;
     if ((tag & 7) === 0) {
-      while ((answer[at++] as number) >= 0x80);
+      while ((response[at++] as number) >= 0x80);
       continue;
     }
-    const [length, from] = varint(answer, at);
-    if (tag >> 3 === contextField) return answer.subarray(from, from + length);
+    const [length, from] = varint(response, at);
+    if (tag >> 3 === contextField) return response.subarray(from, from + length);
     at = from + length;
   }
   throw new Error('a GetResponse without a context');

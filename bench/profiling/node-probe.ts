@@ -157,9 +157,9 @@ function profile(): () => CpuProfile {
   return () => {
     let made: CpuProfile | undefined;
     // On the session's own thread it answers before `post` returns.
-    session.post('Profiler.stop', (error, answer) => {
+    session.post('Profiler.stop', (error, response) => {
       if (error !== null) throw error;
-      made = answer.profile as CpuProfile;
+      made = response.profile as CpuProfile;
     });
     if (made === undefined) throw new Error('V8 gave no profile');
     return made;

@@ -12,7 +12,7 @@ import {
 } from './slow-causes.ts';
 
 const quiet: NodeHistory = { name: 'n1', stalls: [], commits: [], calls: [] };
-const put: SlowRequest = { isWrite: true, node: 0, dueMs: 0, sentMs: 0, answeredMs: 100 };
+const put: SlowRequest = { isWrite: true, node: 0, dueMs: 0, sentMs: 0, respondedMs: 100 };
 const get: SlowRequest = { ...put, isWrite: false };
 
 function stall(name: string, fromMs: number, untilMs: number, ownMs: number = untilMs - fromMs): Stall {
@@ -93,7 +93,7 @@ test('each millisecond counts once, also where calls to two peers overlap', () =
 
 test('a machine without free cores can be left out of account, at peers, too', () => {
   const history = nodes({ stalls: [stall('work', 0, 80, 20)] });
-  expect(causeOf({ ...get, answeredMs: 85 }, history, noCoreCause)).toEqual({ cause: 'work', ms: 20 });
+  expect(causeOf({ ...get, respondedMs: 85 }, history, noCoreCause)).toEqual({ cause: 'work', ms: 20 });
   const atPeer = nodes({ calls: [call] }, { stalls: [stall('work', 5, 95, 20)] });
   expect(causeOf(get, atPeer, noCoreCause).cause).toBe('a peer: work');
 });
@@ -101,7 +101,7 @@ test('a machine without free cores can be left out of account, at peers, too', (
 test('causes come with their share, the most frequent first, and the request that waited longest', () => {
   const histories = nodes({ stalls: [collection], commits: [fsync] });
   const worst = { ...get, dueMs: 5, sentMs: 5 };
-  const short = { ...get, sentMs: 20, dueMs: 20, answeredMs: 30 };
+  const short = { ...get, sentMs: 20, dueMs: 20, respondedMs: 30 };
   expect(causesOf([short, worst, short, { ...put, sentMs: 70, dueMs: 70 }], histories)).toEqual([
     { cause: 'garbage collection', share: 0.75, longestMs: 60, example: worst },
     { cause: 'fsync', share: 0.25, longestMs: 20, example: { ...put, sentMs: 70, dueMs: 70 } },

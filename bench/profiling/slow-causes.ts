@@ -41,7 +41,7 @@ export interface SlowRequest {
   readonly node: number;
   readonly dueMs: number;
   readonly sentMs: number;
-  readonly answeredMs: number;
+  readonly respondedMs: number;
 }
 
 /** One line of the answer. */
@@ -70,10 +70,10 @@ export function causeOf(
   const count = (cause: string, ms: number): void => {
     times.set(cause, (times.get(cause) ?? 0) + ms);
   };
-  const { isWrite, dueMs, sentMs, answeredMs } = request;
+  const { isWrite, dueMs, sentMs, respondedMs } = request;
   const node = nodes[request.node];
   count(clientCause, sentMs - dueMs);
-  let rest: readonly Span[] = [{ fromMs: sentMs, untilMs: answeredMs }];
+  let rest: readonly Span[] = [{ fromMs: sentMs, untilMs: respondedMs }];
   if (node !== undefined) {
     rest = takeOutStalls(rest, node.stalls, count);
     if (isWrite) rest = takeOut(rest, node.commits, count);

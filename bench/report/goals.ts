@@ -24,7 +24,7 @@ export function goalRows(results: ReportResults): readonly GoalRow[] {
 
 type Median = LoadRowResult['median'];
 
-interface Comparison {
+interface Exchange {
   readonly goal: string;
   readonly own: number | undefined;
   readonly other: number | undefined;
@@ -33,7 +33,7 @@ interface Comparison {
   readonly most?: number;
 }
 
-function comparison({ goal, own, other, least = 0, most = Number.POSITIVE_INFINITY }: Comparison): GoalRow {
+function exchange({ goal, own, other, least = 0, most = Number.POSITIVE_INFINITY }: Exchange): GoalRow {
   if (own === undefined || other === undefined) return { goal, measured: undefined, reached: undefined };
   const times = own / other;
   return { goal, measured: `${times.toFixed(2)} x`, reached: times >= least && times <= most };
@@ -51,25 +51,25 @@ function peerGoals({ peers }: ReportResults): GoalRow[] {
   const put = of('kindred', 'unary put QUORUM');
   const etcdPut = of('etcd', 'put, unary');
   return [
-    comparison({
+    exchange({
       goal: "unary put at QUORUM at least 1.8 x etcd's put",
       own: put?.perSecond,
       other: etcdPut?.perSecond,
       least: 1.8,
     }),
-    comparison({
+    exchange({
       goal: 'with at most 0.6 x its CPU',
       own: put?.cpuMicros,
       other: etcdPut?.cpuMicros,
       most: 0.6,
     }),
-    comparison({
+    exchange({
       goal: "unary get at QUORUM at least 3 x etcd's linearizable get",
       own: of('kindred', 'unary get QUORUM')?.perSecond,
       other: of('etcd', 'linearizable get, unary')?.perSecond,
       least: 3,
     }),
-    comparison({
+    exchange({
       goal: 'a pipelined put at QUORUM costs at most 1.5 x the CPU of a bare quorum store on the same libraries',
       own: of('kindred', 'pipelined put QUORUM')?.cpuMicros,
       other: of('bare-store', 'pipelined put QUORUM')?.cpuMicros,
@@ -81,7 +81,7 @@ function peerGoals({ peers }: ReportResults): GoalRow[] {
 function cassandraGoals({ cassandra }: ReportResults): GoalRow[] {
   const of = medians(cassandra);
   return ['put QUORUM', 'get QUORUM'].map((name) =>
-    comparison({
+    exchange({
       goal: `unary ${name} faster than Cassandra's`,
       own: of('kindred', `unary ${name}`)?.perSecond,
       other: of('cassandra', `${name}, as unary`)?.perSecond,

@@ -28,9 +28,9 @@ export interface UnaryRow extends RowBase {
   /** `one`: all connections go to the first node. */
   readonly through: 'all' | 'one';
   /** The request of a lane. Keys of lanes differ: concurrent writes of one key would wait for each other. */
-  readonly request: (lane: number) => UnaryRequest;
+  readonly request: (worker: number) => UnaryRequest;
   /** Sent once before, so that there is something to read. */
-  readonly prepare?: (lane: number) => UnaryRequest;
+  readonly prepare?: (worker: number) => UnaryRequest;
 }
 
 /** A stream of operations to each node. */
@@ -82,7 +82,7 @@ export function allRows(): Row[] {
       system: 'kindred',
       name: quorumPutThroughOneName,
       through: 'one',
-      request: (lane) => kindredPut(laneKey(lane), randomValue(100), quorum),
+      request: (worker) => kindredPut(workerKey(worker), randomValue(100), quorum),
     },
     ...both((system) => ({
       kind: 'unary',
@@ -98,8 +98,8 @@ export function allRows(): Row[] {
 
 const bareNoOp: UnaryRequest = { path: noOpPath, message: new Uint8Array() };
 
-function laneKey(lane: number): string {
-  return `lane-${String(lane).padStart(3, '0')}`;
+function workerKey(worker: number): string {
+  return `lane-${String(worker).padStart(3, '0')}`;
 }
 
 function both(row: (system: 'kindred' | 'etcd') => Row): Row[] {
@@ -115,7 +115,7 @@ function puts({ name, bytes }: Size): Row[] {
         name: `put ${each.name} ${name}`,
         comparedWith: `put ${name}`,
         through: 'all',
-        request: (lane) => kindredPut(laneKey(lane), randomValue(bytes), each.level),
+        request: (worker) => kindredPut(workerKey(worker), randomValue(bytes), each.level),
       }),
     ),
     {
@@ -123,14 +123,14 @@ function puts({ name, bytes }: Size): Row[] {
       system: 'etcd',
       name: `put ${name}`,
       through: 'all',
-      request: (lane) => etcdPut(laneKey(lane), randomValue(bytes)),
+      request: (worker) => etcdPut(workerKey(worker), randomValue(bytes)),
     },
   ];
 }
 
 function gets({ name, bytes }: Size): Row[] {
   // Keys of their own for each size, so that a get reads what its name says whichever put ran before it.
-  const keyOf = (lane: number): string => `${laneKey(lane)}-${bytes}`;
+  const keyOf = (worker: number): string => `${workerKey(worker)}-${bytes}`;
   return [
     ...levels.map(
       (each): Row => ({
@@ -139,8 +139,8 @@ function gets({ name, bytes }: Size): Row[] {
         name: `get ${each.name} ${name}`,
         comparedWith: `${each.etcdGet} ${name}`,
         through: 'all',
-        request: (lane) => kindredGet(keyOf(lane), each.level),
-        prepare: (lane) => kindredPut(keyOf(lane), randomValue(bytes), levels[2].level),
+        request: (worker) => kindredGet(keyOf(worker), each.level),
+        prepare: (worker) => kindredPut(keyOf(worker), randomValue(bytes), levels[2].level),
       }),
     ),
     ...[false, true].map(
@@ -149,8 +149,8 @@ function gets({ name, bytes }: Size): Row[] {
         system: 'etcd',
         name: `get ${serializable ? 'serializable' : 'linearizable'} ${name}`,
         through: 'all',
-        request: (lane) => etcdGet(keyOf(lane), { serializable }),
-        prepare: (lane) => etcdPut(keyOf(lane), randomValue(bytes)),
+        request: (worker) => etcdGet(keyOf(worker), { serializable }),
+        prepare: (worker) => etcdPut(keyOf(worker), randomValue(bytes)),
       }),
     ),
   ];

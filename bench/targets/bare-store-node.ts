@@ -100,7 +100,7 @@ const streaming = {
 } as const;
 const replicaPath = '/bench.BareStore/Store';
 
-type CarryOut = (operation: Operation, answer: (result: OperationResult) => void) => void;
+type Execute = (operation: Operation, response: (result: OperationResult) => void) => void;
 
 /** What a grpc-js stream is to its server. */
 interface ServedStream {
@@ -110,11 +110,11 @@ interface ServedStream {
   end(): void;
 }
 
-function served(carryOut: CarryOut): (stream: ServedStream) => void {
+function served(execute: Execute): (stream: ServedStream) => void {
   return (stream) => {
-    const answer = inTurns<OperationResult>((results) => stream.write({ results }));
+    const response = inTurns<OperationResult>((results) => stream.write({ results }));
     stream.on('data', ({ operations }) => {
-      for (const operation of operations) carryOut(operation, answer);
+      for (const operation of operations) execute(operation, response);
     });
     stream.on('end', () => stream.end());
   };
@@ -148,9 +148,9 @@ class Peer {
     this.#send = inTurns((operations) => stream.write({ operations }));
   }
 
-  ask(op: Operation['op'], answered: (result: OperationResult) => void): void {
+  ask(op: Operation['op'], responded: (result: OperationResult) => void): void {
     const id = ++this.#count;
-    this.#waiting.set(id, answered);
+    this.#waiting.set(id, responded);
     this.#send({ id, op, timeout: undefined });
   }
 }
@@ -174,10 +174,10 @@ async function serve([clientPort, peerPort, others, directory]: readonly string[
   const store = new Store(directory ?? '');
   await store.open();
 
-  const asReplica: CarryOut = ({ id, op }, answer) => {
-    if (op?.$case === 'get') answer(found(id, store.read(keyOf(op.value))));
+  const asReplica: Execute = ({ id, op }, response) => {
+    if (op?.$case === 'get') response(found(id, store.read(keyOf(op.value))));
     else if (op?.$case === 'put') {
-      store.write(keyOf(op.value), op.value.value?.data ?? nothing, () => answer(written(id)));
+      store.write(keyOf(op.value), op.value.value?.data ?? nothing, () => response(written(id)));
     }
   };
   await listen(
@@ -188,18 +188,18 @@ async function serve([clientPort, peerPort, others, directory]: readonly string[
 
   const peers = await Promise.all((others ?? '').split(',').map((port) => Peer.connect(Number(port))));
   let turn = 0;
-  const asCoordinator: CarryOut = (operation, answer) => {
+  const asCoordinator: Execute = (operation, response) => {
     const { id, op } = operation;
     if (op?.$case === 'get') {
       const data = store.read(keyOf(op.value));
-      peers[turn++ % peers.length]?.ask(op, () => answer(found(id, data)));
+      peers[turn++ % peers.length]?.ask(op, () => response(found(id, data)));
     } else if (op?.$case === 'put') {
       const strength = op.value.options?.strength;
       const isForAll =
         strength?.$case === 'consistency' && strength.value === ConsistencyLevel.CONSISTENCY_LEVEL_ALL;
       let left = isForAll ? copies : majority;
       const stored = (): void => {
-        if (--left === 0) answer(written(id));
+        if (--left === 0) response(written(id));
       };
       for (const peer of peers) peer.ask(op, stored);
       store.write(keyOf(op.value), op.value.value?.data ?? nothing, stored);

@@ -20,8 +20,8 @@ export const cassandraClassPath: string = `${join(target, 'classes')}:${join(jar
 
 /** The program of the JDK that JAVA_HOME names, or the one on the path. */
 export function java(): string {
-  const home = process.env['JAVA_HOME'];
-  return home === undefined || home === '' ? 'java' : join(home, 'bin', 'java');
+  const replica = process.env['JAVA_HOME'];
+  return replica === undefined || replica === '' ? 'java' : join(replica, 'bin', 'java');
 }
 
 /** The jar of that name and of whatever version, or `undefined` when it was not gathered. */

@@ -41,15 +41,15 @@ export async function startRedis(options: { readonly directory: string }): Promi
     logPath: join(directory, 'redis.log'),
     ipc: false,
   });
-  return startAll([`${host}:${port}`], [server], () => answersPing(port));
+  return startAll([`${host}:${port}`], [server], () => respondsToPing(port));
 }
 
-function answersPing(port: number): Promise<boolean> {
+function respondsToPing(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(port, host, () => socket.write('PING\r\n'));
-    const end = (answered: boolean): void => {
+    const end = (responded: boolean): void => {
       socket.destroy();
-      resolve(answered);
+      resolve(responded);
     };
     socket.once('data', (bytes) => end(bytes.toString('latin1').startsWith('+PONG')));
     socket.once('error', () => end(false));

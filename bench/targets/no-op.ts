@@ -46,8 +46,8 @@ function serve(port: number): void {
   const server = new Server({ 'grpc.enable_channelz': 0 });
   server.register(
     noOpPath,
-    (_call: unknown, callback: (error: null, answer: Buffer) => void) => callback(null, empty),
-    (answer: Buffer) => answer,
+    (_call: unknown, callback: (error: null, response: Buffer) => void) => callback(null, empty),
+    (response: Buffer) => response,
     (request: Buffer) => request,
     'unary',
   );

@@ -12,7 +12,7 @@ import type { Json, JsonObject } from './template.ts';
 export type NodeName = 'n1' | 'n2' | 'n3';
 export type Expected = { readonly ok: Json } | { readonly error: Json };
 
-interface Judged {
+interface Checked {
   /** What the answer must be. Without: any success. */
   readonly expect?: Expected | undefined;
   /** Variables that take parts of the answer, by path: `{"context": "ok.context"}`. */
@@ -20,7 +20,7 @@ interface Judged {
 }
 
 /** What the testee is asked. All other fields are arguments of the operation. */
-export interface OperationStep extends Judged {
+export interface OperationStep extends Checked {
   readonly op: string;
   /** Ask again until the answer is as expected: for what takes its time. */
   readonly until?: true | undefined;
@@ -31,7 +31,7 @@ export interface OperationStep extends Judged {
 }
 
 /** Waits for the answer to an earlier operation. */
-export interface AwaitStep extends Judged {
+export interface AwaitStep extends Checked {
   readonly await: string;
 }
 
@@ -154,7 +154,7 @@ const operations: readonly string[] = [
 
 const nodeName: z.ZodType<NodeName> = z.enum(['n1', 'n2', 'n3']);
 const json: z.ZodType<Json> = z.json();
-const judged = {
+const checked = {
   expect: z.union([z.strictObject({ ok: json }), z.strictObject({ error: json })]).optional(),
   save: z.record(z.string(), z.string()).optional(),
 };
@@ -179,12 +179,12 @@ const reply: z.ZodType<ScriptedReply> = z.union([
 const step: z.ZodType<Step> = z.union([
   z.looseObject({
     op: z.enum(operations),
-    ...judged,
+    ...checked,
     until: z.literal(true).optional(),
     times: z.number().int().positive().optional(),
     as: z.string().optional(),
   }),
-  z.strictObject({ await: z.string(), ...judged }),
+  z.strictObject({ await: z.string(), ...checked }),
   z.strictObject({ cancel: z.string() }),
   z.strictObject({ node: nodeName, do: z.enum(['kill', 'start', 'pause', 'resume', 'drain']) }),
   z.strictObject({

@@ -14,7 +14,7 @@ import { contend, contentionProblem } from './contention.ts';
 import { differences } from './matching.ts';
 import { type Json, type JsonObject, Variables } from './template.ts';
 import type { TestBed } from './test-bed.ts';
-import type { Answer, Testee } from './testee.ts';
+import type { Response, Testee } from './testee.ts';
 
 /** `problem` undefined: passed. */
 export interface CaseOutcome {
@@ -66,7 +66,7 @@ class CaseRun {
   readonly #prefix = `${process.pid}.${++runs}/`;
   readonly #variables: Variables = new Variables(this.#prefix);
   readonly #clients = new Set<string>();
-  readonly #begun = new Map<string, { readonly id: number; readonly answer: Promise<Answer> }>();
+  readonly #begun = new Map<string, { readonly id: number; readonly answer: Promise<Response> }>();
 
   constructor(testee: Testee, bed: TestBed) {
     this.#testee = testee;
@@ -103,11 +103,11 @@ class CaseRun {
     const begun = this.#begun.get('cancel' in step ? step.cancel : step.await);
     if (begun === undefined) return 'no operation of this name is under way';
     if ('cancel' in step) {
-      const answer = await this.#testee.ask({ op: 'cancel', of: begun.id });
-      return differences({ ok: {} }, answer as JsonObject)[0];
+      const response = await this.#testee.ask({ op: 'cancel', of: begun.id });
+      return differences({ ok: {} }, response as JsonObject)[0];
     }
     this.#begun.delete(step.await);
-    return this.#judge(step, await begun.answer);
+    return this.#check(step, await begun.answer);
   }
 
   /** An operation that nobody waited for is a mistake in the case. */
@@ -121,7 +121,7 @@ class CaseRun {
     for (const client of this.#clients) {
       await this.#testee.ask({ op: 'close', client }).catch(() => undefined);
     }
-    await Promise.allSettled([...this.#begun.values()].map(({ answer }) => answer));
+    await Promise.allSettled([...this.#begun.values()].map(({ answer: response }) => response));
   }
 
   async #operation({ times = 1, ...step }: OperationStep): Promise<string | undefined> {
@@ -132,18 +132,18 @@ class CaseRun {
     const asked = await this.#named(argumentsOf(step));
     if (step.as !== undefined) {
       const id = this.#testee.nextId;
-      const answer = this.#testee.ask(asked);
+      const response = this.#testee.ask(asked);
       // Whoever awaits it hears of its failure.
-      answer.catch(() => undefined);
-      this.#begun.set(step.as, { id, answer });
+      response.catch(() => undefined);
+      this.#begun.set(step.as, { id, answer: response });
       return undefined;
     }
     const deadlineMs = performance.now() + untilMs;
     for (;;) {
-      const answer = await this.#testee.ask(asked);
-      const problem = this.#judge(step, answer);
+      const response = await this.#testee.ask(asked);
+      const problem = this.#check(step, response);
       if (problem === undefined || step.until === undefined || performance.now() > deadlineMs) return problem;
-      if ('error' in answer && answer.error['code'] === 'UNIMPLEMENTED') return problem;
+      if ('error' in response && response.error['code'] === 'UNIMPLEMENTED') return problem;
       await new Promise((resolve) => setTimeout(resolve, askAgainMs));
     }
   }
@@ -154,12 +154,12 @@ class CaseRun {
     const places = await Promise.all(
       keys.map(({ bucket, key }) => topology.locate({ key: wireKey(bucket, Buffer.from(key, 'base64')) })),
     );
-    const homes = places.map(({ replicas }) =>
-      replicas.filter(({ home }) => home).map(({ nodeId }) => nodeId),
+    const primaries = places.map(({ replicas }) =>
+      replicas.filter(({ home: replica }) => replica).map(({ nodeId }) => nodeId),
     );
     const tokens = places.map(({ token }) => token);
     const topologyEpoch = String(places[0]?.topologyEpoch);
-    return this.#judge({ save }, { ok: { homes, tokens, topologyEpoch } });
+    return this.#check({ save }, { ok: { homes: primaries, tokens, topologyEpoch } });
   }
 
   async #contend(step: ContendStep): Promise<string | undefined> {
@@ -201,16 +201,16 @@ class CaseRun {
     return await changed;
   }
 
-  #judge(
+  #check(
     { expect = { ok: {} }, save = {} }: Pick<OperationStep, 'expect' | 'save'>,
-    answer: Answer,
+    response: Response,
   ): string | undefined {
-    if ('ok' in expect && 'error' in answer) return `failed: ${brief(answer.error)}`;
-    const found = differences(this.#variables.fill(expect as Json), answer as JsonObject);
+    if ('ok' in expect && 'error' in response) return `failed: ${brief(response.error)}`;
+    const found = differences(this.#variables.fill(expect as Json), response as JsonObject);
     if (found.length > 0) return found.slice(0, 3).join('; ');
     for (const [name, path] of Object.entries(save)) {
-      const value = at(answer as JsonObject, path);
-      if (value === undefined) return `the answer has no ${path}: ${brief(answer as JsonObject)}`;
+      const value = at(response as JsonObject, path);
+      if (value === undefined) return `the answer has no ${path}: ${brief(response as JsonObject)}`;
       this.#variables.set(name, value);
     }
     return undefined;
@@ -235,8 +235,8 @@ class CaseRun {
     } else if (!this.#clients.has(client)) {
       this.#clients.add(client);
       const endpoints = this.#bed.names.map((name) => this.#bed.endpoint(name));
-      const answer = await this.#testee.ask({ op: 'connect', client, endpoints, timeoutMs });
-      if ('error' in answer) throw new Error(`cannot connect: ${JSON.stringify(answer.error)}`);
+      const response = await this.#testee.ask({ op: 'connect', client, endpoints, timeoutMs });
+      if ('error' in response) throw new Error(`cannot connect: ${JSON.stringify(response.error)}`);
     }
     return filled;
   }
@@ -244,8 +244,8 @@ class CaseRun {
 
 const briefLength = 400;
 
-function brief(answer: JsonObject): string {
-  const text = JSON.stringify(answer);
+function brief(response: JsonObject): string {
+  const text = JSON.stringify(response);
   return text.length <= briefLength ? text : `${text.slice(0, briefLength)}...`;
 }
 
@@ -265,9 +265,9 @@ function withBuckets(value: Json): Json {
 }
 
 /** `ok.versions[0].dot` of an answer, or of every version with `[*]`. */
-function at(answer: JsonObject, path: string): Json | undefined {
+function at(response: JsonObject, path: string): Json | undefined {
   const names = path.split(/[.[\]]+/).filter((part) => part !== '');
-  return below(answer, names);
+  return below(response, names);
 }
 
 function below(value: Json | undefined, [name, ...rest]: readonly string[]): Json | undefined {

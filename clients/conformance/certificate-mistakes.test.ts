@@ -7,7 +7,7 @@ import { startSecureClientPort } from '../../test/support/tls/secure-client-port
 import { TestAuthority, TestCredentials } from '../../test/support/tls/test-authority.ts';
 import { type Language, languages, missingFor } from './languages.ts';
 import { startTestee } from './suite.ts';
-import type { Answer } from './testee.ts';
+import type { Response } from './testee.ts';
 
 const isRequired = process.env['CONFORMANCE_CLIENTS'] === 'all';
 const tenMinutes = 10 / (24 * 60);
@@ -82,8 +82,8 @@ async function play(language: Language, skip: (why: string) => void): Promise<vo
     for (const { name, endpoints, message } of mistakes) {
       await testee.ask({ op: 'connect', client: name, endpoints, timeoutMs: 30_000, attempts: 3 });
       const put = { op: 'put', client: name, bucket: 'default', key: 'aw==', value: { data: '' } };
-      const answer: Answer = await testee.ask({ ...put, blind: 'OVERWRITE' });
-      expect(answer, name).toEqual({
+      const response: Response = await testee.ask({ ...put, blind: 'OVERWRITE' });
+      expect(response, name).toEqual({
         id: expect.any(Number),
         error: expect.objectContaining({
           code: 'UNAVAILABLE',

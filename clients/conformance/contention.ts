@@ -4,7 +4,7 @@
  */
 
 import type { JsonObject } from './template.ts';
-import type { Answer } from './testee.ts';
+import type { Response } from './testee.ts';
 
 export interface Contention {
   /** How many clients add at the same time. */
@@ -25,7 +25,7 @@ export interface ContentionResult {
 
 /** Which set, and how to reach it. */
 export interface ContendedSet {
-  readonly ask: (operation: JsonObject) => Promise<Answer>;
+  readonly ask: (operation: JsonObject) => Promise<Response>;
   readonly endpoints: readonly string[];
   readonly bucket: string;
   /** In base64. */
@@ -41,7 +41,7 @@ export async function contend(
   { clients, updates }: Contention,
 ): Promise<ContentionResult> {
   const names = Array.from({ length: clients }, (_, client) => `${set.prefix}contender ${client}`);
-  const update = async (client: string, fn: JsonObject): Promise<Answer> =>
+  const update = async (client: string, fn: JsonObject): Promise<Response> =>
     set.ask({ op: 'update', client, bucket: set.bucket, key: set.key, fn, resolver: 'union' });
   const errors: JsonObject[] = [];
   const added: string[] = [];
@@ -57,9 +57,9 @@ export async function contend(
         for (let count = 0; count < updates; count++) {
           const item = `${place}-${count}`;
           const begunMs = performance.now();
-          const answer = await update(client, { add: item });
+          const response = await update(client, { add: item });
           latenciesMs.push(performance.now() - begunMs);
-          if ('error' in answer) errors.push(answer.error);
+          if ('error' in response) errors.push(response.error);
           else added.push(item);
         }
       }),
@@ -82,9 +82,9 @@ export function contentionProblem({ errors, missing, latenciesMs }: ContentionRe
   return missing.length === 0 ? undefined : `lost ${missing.join(', ')}`;
 }
 
-function itemsOf(answer: Answer): ReadonlySet<string> {
-  if ('error' in answer) throw new Error(`the set cannot be read: ${JSON.stringify(answer.error)}`);
-  const value = answer.ok['value'] as JsonObject | undefined;
+function itemsOf(response: Response): ReadonlySet<string> {
+  if ('error' in response) throw new Error(`the set cannot be read: ${JSON.stringify(response.error)}`);
+  const value = response.ok['value'] as JsonObject | undefined;
   const text = Buffer.from(String(value?.['data'] ?? ''), 'base64').toString();
   return new Set(text === '' ? [] : (JSON.parse(text) as string[]));
 }

@@ -34,7 +34,7 @@ import { meetStrangers } from './strangers.ts';
 import { groupsWith, runClient, startTestee } from './suite.ts';
 import type { JsonObject } from './template.ts';
 import { TestBed } from './test-bed.ts';
-import type { Answer } from './testee.ts';
+import type { Response } from './testee.ts';
 
 const readme = join(import.meta.dirname, '..', 'README.md');
 
@@ -102,7 +102,7 @@ async function measureContention(clients: number): Promise<boolean> {
   for (const client of chosenClients()) {
     const { testee } = await startTestee(client, bed);
     const set = {
-      ask: (operation: JsonObject): Promise<Answer> => testee.ask(operation),
+      ask: (operation: JsonObject): Promise<Response> => testee.ask(operation),
       endpoints: bed.names.map((name) => bed.endpoint(name)),
       bucket: 'default',
       key: Buffer.from(`contended by ${client}`).toString('base64'),

@@ -173,8 +173,8 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: 'src/api/admin/topology-service.ts',
-        was: '          homes: Array.from(placement.homeIndexes),',
-        becomes: '          homes: Array.from(placement.homeIndexes).slice(replication),',
+        was: '          homes: Array.from(placement.replicaIndexes),',
+        becomes: '          homes: Array.from(placement.replicaIndexes).slice(replication),',
       },
     ],
   },

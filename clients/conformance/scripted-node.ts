@@ -130,19 +130,19 @@ export class ScriptedNode {
     const written = { context, dot, report, versionsHeld: 1 };
     const implementation: UntypedServiceImplementation = {
       get: (call: Call<GetRequest>, done: sendUnaryData<GetResponse>) =>
-        this.#answer('Get', call, GetResponse.fromPartial({ state: 3, context, report }), done),
+        this.#response('Get', call, GetResponse.fromPartial({ state: 3, context, report }), done),
       put: (call: Call<PutRequest>, done: sendUnaryData<PutResponse>) =>
-        this.#answer('Put', call, PutResponse.fromPartial(written), done),
+        this.#response('Put', call, PutResponse.fromPartial(written), done),
       delete: (call: Call<DeleteRequest>, done: sendUnaryData<DeleteResponse>) =>
-        this.#answer('Delete', call, DeleteResponse.fromPartial(written), done),
+        this.#response('Delete', call, DeleteResponse.fromPartial(written), done),
     };
     this.#server.addService(service, implementation);
   }
 
-  #answer<T>(
+  #response<T>(
     method: string,
     { request, metadata }: Call<GetRequest | PutRequest | DeleteRequest>,
-    answer: T,
+    response: T,
     done: sendUnaryData<T>,
   ): void {
     const { options } = request;
@@ -159,7 +159,7 @@ export class ScriptedNode {
     this.#lastMs = nowMs;
     const reply = this.#replies.shift() ?? { succeed: true };
     if ('succeed' in reply) {
-      done(null, answer);
+      done(null, response);
       return;
     }
     const { code, detail } = reply.fail;

@@ -106,10 +106,10 @@ async function putAndGet(
   if (put.exitCode !== 0) return `Put: ${put.output}`;
   const get = await call('Get', JSON.stringify({ key }));
   if (get.exitCode !== 0) return `Get: ${get.output}`;
-  const answer = parsed(get.stdout) as
+  const response = parsed(get.stdout) as
     | { state?: string; versions?: readonly { value?: { data?: string } }[] }
     | undefined;
-  const isRight = answer?.state === 'STATE_FOUND' && answer.versions?.[0]?.value?.data === value;
+  const isRight = response?.state === 'STATE_FOUND' && response.versions?.[0]?.value?.data === value;
   return isRight ? undefined : `Get answered ${get.output}`;
 }
 

@@ -82,7 +82,7 @@ export class Variables {
         );
       }
       case '$damaged':
-        return damaged(String(this.#fill(object['$damaged'] as Json, undefined, index)));
+        return corrupt(String(this.#fill(object['$damaged'] as Json, undefined, index)));
       default:
         return Object.fromEntries(
           Object.entries(object).map(([name, value]) => [name, this.#fill(value, name, index)]),
@@ -107,7 +107,7 @@ function base64(text: string): string {
   return Buffer.from(text).toString('base64');
 }
 
-function damaged(bytes: string): string {
+function corrupt(bytes: string): string {
   const copy = Buffer.from(bytes, 'base64');
   const at = copy.length >> 1;
   copy[at] = (copy[at] as number) ^ 1;

@@ -10,10 +10,10 @@ import { root } from '../../tools/command.ts';
 import { plainEnvironment, type TesteeEnvironment } from './bed-certificates.ts';
 import type { JsonObject } from './template.ts';
 
-export type Answer = { readonly ok: JsonObject } | { readonly error: JsonObject };
+export type Response = { readonly ok: JsonObject } | { readonly error: JsonObject };
 
 /** No operation takes longer: the clients' own time-outs are below. */
-const answerWithinMs = 90_000;
+const responseWithinMs = 90_000;
 /** A testee of an interpreter or a virtual machine under load takes its time to start. */
 const helloWithinMs = 60_000;
 const endWithinMs = 5_000;
@@ -21,11 +21,11 @@ const logKept = 20_000;
 
 export class Testee {
   readonly #child: ChildProcess;
-  readonly #waiting = new Map<number, (answer: Answer) => void>();
+  readonly #waiting = new Map<number, (response: Response) => void>();
   readonly #ended: Promise<string>;
   #log = '';
   #id = 0;
-  #strayLines = 0;
+  #unexpectedLines = 0;
 
   private constructor(
     command: string,
@@ -66,9 +66,9 @@ export class Testee {
   ): Promise<{ readonly testee: Testee; readonly hello: JsonObject }> {
     const testee = new Testee(command, flags, folder, environment);
     try {
-      const answer = await testee.ask({ op: 'hello' }, helloWithinMs);
-      if ('ok' in answer) return { testee, hello: answer.ok };
-      throw new Error(`${command} does not say hello: ${JSON.stringify(answer)}`);
+      const response = await testee.ask({ op: 'hello' }, helloWithinMs);
+      if ('ok' in response) return { testee, hello: response.ok };
+      throw new Error(`${command} does not say hello: ${JSON.stringify(response)}`);
     } catch (error) {
       await testee.end();
       throw error;
@@ -94,20 +94,20 @@ export class Testee {
   }
 
   /** Sends one operation. Throws when no answer comes. */
-  async ask(operation: JsonObject, withinMs: number = answerWithinMs): Promise<Answer> {
+  async ask(operation: JsonObject, withinMs: number = responseWithinMs): Promise<Response> {
     const id = ++this.#id;
-    const answer = new Promise<Answer>((resolve) => this.#waiting.set(id, resolve));
+    const response = new Promise<Response>((resolve) => this.#waiting.set(id, resolve));
     this.#child.stdin?.write(`${JSON.stringify({ id, ...operation })}\n`);
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<string>((resolve) => {
       timer = setTimeout(() => resolve(`has not answered within ${withinMs} ms`), withinMs);
     });
-    const outcome = await Promise.race([answer, late, this.#ended]);
+    const outcome = await Promise.race([response, late, this.#ended]);
     clearTimeout(timer);
     this.#waiting.delete(id);
     if (typeof outcome !== 'string') return outcome;
-    const stray = this.#strayLines === 0 ? '' : `, ${this.#strayLines} lines of its output were no answers`;
-    throw new Error(`the testee ${outcome}, asked for ${operation['op']}${stray}\n${this.#log}`.trimEnd());
+    const misplaced = this.#unexpectedLines === 0 ? '' : `, ${this.#unexpectedLines} lines of its output were no answers`;
+    throw new Error(`the testee ${outcome}, asked for ${operation['op']}${misplaced}\n${this.#log}`.trimEnd());
   }
 
   /** Closes its input, and makes sure that it ends. */
@@ -130,12 +130,12 @@ export class Testee {
 
   #onLine(line: string): void {
     try {
-      const answer = JSON.parse(line) as JsonObject;
-      const waiting = this.#waiting.get(answer['id'] as number);
-      if (waiting !== undefined && ('ok' in answer || 'error' in answer)) waiting(answer as Answer);
-      else this.#strayLines++;
+      const response = JSON.parse(line) as JsonObject;
+      const waiting = this.#waiting.get(response['id'] as number);
+      if (waiting !== undefined && ('ok' in response || 'error' in response)) waiting(response as Response);
+      else this.#unexpectedLines++;
     } catch {
-      this.#strayLines++;
+      this.#unexpectedLines++;
     }
   }
 }

@@ -9,7 +9,7 @@ import type { AccessPolicy, AccessToken, Identity } from '../core/access/access-
 import type { CallerRights, ShownCredentials } from '../core/access/caller-rights.ts';
 import type { VerifiedToken } from '../core/access/identify-caller.ts';
 import { callerOf } from '../core/tls/caller.ts';
-import { AccessControl, type AccessControlDependencies, type RefusedAccess } from './access-control.ts';
+import { AccessControl, type AccessControlDependencies, type RejectedAccess } from './access-control.ts';
 
 const identity = (name: string, more: Partial<Identity> = {}): Identity => ({
   name,
@@ -32,7 +32,7 @@ const enforced: AccessPolicy = {
 class World {
   readonly env = new FakeEnv();
   policy: AccessPolicy | undefined = enforced;
-  readonly refused: RefusedAccess[] = [];
+  readonly refused: RejectedAccess[] = [];
   readonly moved: (readonly [identity: string, bytes: number])[] = [];
   jwt: AccessControlDependencies['jwt'];
 
@@ -42,7 +42,7 @@ class World {
         clock: this.env.clock,
         clusterId: 'shop',
         policy: () => this.policy,
-        onRefused: (refused) => this.refused.push(refused),
+        onRejected: (rejected) => this.refused.push(rejected),
         onOperation: () => {},
         onMoved: (identity, bytes) => this.moved.push([identity, bytes]),
         members: () => 2,
@@ -144,8 +144,8 @@ test.each(['own', 'node'] as const)(
       channel.close();
       await port.stop();
     });
-    const refused = await failureOf((options) => topology.getTopology({}, options));
-    expect(refused).toMatchObject({ code: 16, details: expect.stringContaining('without a token') });
+    const rejected = await failureOf((options) => topology.getTopology({}, options));
+    expect(rejected).toMatchObject({ code: 16, details: expect.stringContaining('without a token') });
     const metadata = new Metadata({ authorization: `Bearer ${alice.text}` });
     const watch = topology.watchTopology({}, { metadata })[Symbol.asyncIterator]();
     expect((await watch.next()).done).toBe(false);
@@ -207,8 +207,8 @@ test.each(['own', 'node'] as const)('calls wait until a new JWT is checked; HTTP
     ['alice', 101],
     ['alice', 101],
   ]);
-  const refused = await failureOf((options) => keyValue.get({ key }, { ...options, ...metadata('carol.1') }));
-  expect(refused).toMatchObject({ code: 16, details: expect.stringContaining('names "carol"') });
+  const rejected = await failureOf((options) => keyValue.get({ key }, { ...options, ...metadata('carol.1') }));
+  expect(rejected).toMatchObject({ code: 16, details: expect.stringContaining('names "carol"') });
 });
 
 test('a JWT that nobody could check yet is no wrong one, and a good one may be withdrawn', () => {

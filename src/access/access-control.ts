@@ -7,8 +7,8 @@ import {
   bearerToken,
   type IdentifiedCaller,
   identifyCaller,
-  refusalOfCaller,
-  refusalOfUnknown,
+  rejectionOfCaller,
+  rejectionOfUnknown,
   type VerifiedToken,
 } from '../core/access/identify-caller.ts';
 import { permissionText, type Target, type Verb } from '../core/access/permission.ts';
@@ -19,7 +19,7 @@ import type { JwtVerifier } from './jwt-verifier.ts';
 import { Quotas } from './quotas.ts';
 
 /** Something that a caller may not do. */
-export interface RefusedAccess {
+export interface RejectedAccess {
   /** Empty: the caller is not known. */
   readonly identity: string;
   /** Of the caller. Empty: it has gone. */
@@ -36,7 +36,7 @@ export interface AccessControlDependencies {
   readonly clusterId: string;
   /** The policy in force. Another one is another object. */
   readonly policy: () => AccessPolicy | undefined;
-  readonly onRefused: (refused: RefusedAccess) => void;
+  readonly onRejected: (rejected: RejectedAccess) => void;
   /** An identity has begun an operation. Empty: it is not known. */
   readonly onOperation: (identity: string) => void;
   readonly onMoved: (identity: string, bytes: number) => void;
@@ -110,20 +110,20 @@ class ShownCaller implements CallerRights {
     if (table?.mode !== 'enforce') return undefined;
     const known = this.#identify(table);
     if (known.kind === 'known') return undefined;
-    return this.#refused(table.mode, refusalOfUnknown(known), '');
+    return this.#rejected(table.mode, rejectionOfUnknown(known), '');
   }
 
   refusal(verb: Verb | 'any', target: Target, reported?: Set<string>): Failure | undefined {
     const table = this.#enforcedTable();
     if (table === undefined) return undefined;
-    const failure = refusalOfCaller(this.#identify(table), verb, target);
+    const failure = rejectionOfCaller(this.#identify(table), verb, target);
     if (failure === undefined) return undefined;
     const permission = permissionText(verb, target);
     if (table.mode === 'report' && reported !== undefined) {
       if (reported.has(permission)) return undefined;
       reported.add(permission);
     }
-    return this.#refused(table.mode, failure, permission);
+    return this.#rejected(table.mode, failure, permission);
   }
 
   allows(verb: Verb | 'any', target: Target): boolean {
@@ -172,7 +172,7 @@ class ShownCaller implements CallerRights {
   keepsAdministering(next: AccessPolicy): boolean {
     if (this.#isTrusted) return true;
     const known = this.#identifyBy(new AccessTable(next, this.#control.dependencies.clusterId));
-    return refusalOfCaller(known, 'administer', { kind: 'cluster' }) === undefined;
+    return rejectionOfCaller(known, 'administer', { kind: 'cluster' }) === undefined;
   }
 
   describe(): CallerDescription {
@@ -219,7 +219,7 @@ class ShownCaller implements CallerRights {
     return identifyCaller(table, this.#shown, checks, clock.wallMicros());
   }
 
-  #refused(mode: AccessMode, failure: Failure, permission: string): Failure | undefined {
+  #rejected(mode: AccessMode, failure: Failure, permission: string): Failure | undefined {
     const isEnforced = mode === 'enforce';
     // Nobody knows yet whether the caller may do it.
     if (failure.kind === 'overloaded') return isEnforced ? failure : undefined;
@@ -227,7 +227,7 @@ class ShownCaller implements CallerRights {
     const identity = isDenied ? failure.identity : '';
     const problem = failure.kind === 'unauthenticated' ? failure.problem : `${identity} lacks ${permission}`;
     const address = this.#shown.address ?? '';
-    this.#control.dependencies.onRefused({ identity, address, permission, problem, isEnforced });
+    this.#control.dependencies.onRejected({ identity, address, permission, problem, isEnforced });
     return isEnforced ? failure : undefined;
   }
 }

@@ -12,20 +12,20 @@ test('refusals do not fill the disk, and those that are left out are counted', (
   const path = join(folder, 'audit.jsonl');
   const env = new FakeEnv();
   const audit = new AuditLog({ env, log: silentLogger() }, { path, node: 'n1', writes: false });
-  const refused = {
+  const rejected = {
     event: 'refused',
     identity: 'a',
     address: '::1',
     permission: 'read:*',
     problem: 'x',
   } as const;
-  for (let count = 0; count < 250; count++) audit.tell(refused);
+  for (let count = 0; count < 250; count++) audit.tell(rejected);
   env.advance(1_000);
-  audit.tell(refused);
+  audit.tell(rejected);
   audit.close();
   const lines = readFileSync(path, 'utf8').trim().split('\n');
   expect(lines).toHaveLength(102);
-  expect(JSON.parse(lines[0] as string)).toEqual({ time: expect.any(String), node: 'n1', ...refused });
+  expect(JSON.parse(lines[0] as string)).toEqual({ time: expect.any(String), node: 'n1', ...rejected });
   expect(JSON.parse(lines[100] as string)).toMatchObject({ event: 'refused', leftOut: 150 });
   expect(statSync(path).mode & 0o777).toBe(0o600);
 });

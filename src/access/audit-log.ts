@@ -43,9 +43,9 @@ export interface AuditLogOptions {
 }
 
 /** Strangers must not fill the disk. */
-const refusalsPerSecondMax = 100;
+const rejectionsPerSecondMax = 100;
 /** Writes that end so were refused, and callers may try them as often as they like. */
-const refusalCodes: ReadonlySet<string> = new Set([
+const rejectionCodes: ReadonlySet<string> = new Set([
   'INVALID_ARGUMENT',
   'PERMISSION_DENIED',
   'RESOURCE_EXHAUSTED',
@@ -60,7 +60,7 @@ export class AuditLog {
   readonly #fd: number;
   readonly #output: LogOutput;
   #secondMs = Number.NEGATIVE_INFINITY;
-  #refusals = 0;
+  #rejections = 0;
 
   /** Throws where the file cannot be opened. */
   constructor(
@@ -77,8 +77,8 @@ export class AuditLog {
   }
 
   tell(event: AuditEvent): void {
-    const isRefusal = event.event === 'refused' || (event.event === 'write' && refusalCodes.has(event.code));
-    if (isRefusal && !this.#hasRoomForRefusal()) return;
+    const isRejection = event.event === 'refused' || (event.event === 'write' && rejectionCodes.has(event.code));
+    if (isRejection && !this.#hasRoomForRejection()) return;
     this.#write(event);
   }
 
@@ -87,15 +87,15 @@ export class AuditLog {
     closeSync(this.#fd);
   }
 
-  #hasRoomForRefusal(): boolean {
+  #hasRoomForRejection(): boolean {
     const nowMs = this.#env.clock.monotonicMs();
     if (nowMs - this.#secondMs >= 1_000) {
-      const left = this.#refusals - refusalsPerSecondMax;
+      const left = this.#rejections - rejectionsPerSecondMax;
       if (left > 0) this.#write({ event: 'refused', leftOut: left });
       this.#secondMs = nowMs;
-      this.#refusals = 0;
+      this.#rejections = 0;
     }
-    return ++this.#refusals <= refusalsPerSecondMax;
+    return ++this.#rejections <= rejectionsPerSecondMax;
   }
 
   #write(event: object): void {

@@ -32,7 +32,7 @@ let asked = 0;
 /** What the node wants to become of the connection afterwards. */
 let connection: string | undefined;
 /** The provider answers after this. */
-let answering: Promise<void> | undefined;
+let responding: Promise<void> | undefined;
 let server: Server;
 let url: string;
 
@@ -41,7 +41,7 @@ beforeAll(async () => {
   server = createServer(async (request, response) => {
     asked++;
     connection = request.headers.connection;
-    await answering;
+    await responding;
     if (request.url === '/moved') response.writeHead(302, { location: '/keys' }).end();
     else response.end(JSON.stringify({ keys: published.map(({ jwk }) => jwk) }));
   });
@@ -57,7 +57,7 @@ class World {
   constructor(keys: string = `${url}/keys`) {
     published = pairs;
     asked = 0;
-    answering = undefined;
+    responding = undefined;
     const config = { issuer: 'https://login.example.com', audience: 'kindred', keys, identityClaim: 'sub' };
     this.verifier = new JwtVerifier({ env: this.env, log: silentLogger() }, config);
     onTestFinished(() => this.verifier.stop());
@@ -162,7 +162,7 @@ test('strangers with wrong tokens keep nobody waiting, and push nothing out', as
   expect(world.verifier.resultOf(known)).toMatchObject({ kind: 'valid' });
 
   const provider = Promise.withResolvers<void>();
-  answering = provider.promise;
+  responding = provider.promise;
   world.env.advance(11_000);
   for (let count = 0; count < 256; count++) void world.verifier.verify(wrong(count));
   await expect.poll(() => asked).toBe(2);

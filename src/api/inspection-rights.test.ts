@@ -39,7 +39,7 @@ test('metadata and content type belong to the value', async () => {
   const dot = { replica: replicaId(1), epoch: 1, counter: 1 };
   const times = { writtenAt: 1, expiresAt: undefined, requestId: undefined };
   const record = { clock: [dot], versions: [{ dot, clock: [], value: encodeValue(value), ...times }] };
-  port.coordination.views = [{ node: nodeId('n1'), answer: { kind: 'found', record, bytes: 77 } }];
+  port.coordination.views = [{ node: nodeId('n1'), response: { kind: 'found', record, bytes: 77 } }];
   const shown = async (): Promise<unknown[]> => {
     const { merged, replicas } = await clients.diagnostic.inspectKey({ key: { key: Buffer.from('k') } });
     return [...merged, ...(replicas[0]?.versions ?? [])].map(({ body }) => body);

@@ -166,11 +166,11 @@ test('a node opens 1,000 watches, refuses one more by name, and opens it when an
     for (const each of watchers) for (let opened = 0; opened < 10; opened++) ended.push(watch(each));
     await expect.poll(() => shown, { interval: 5 }).toBe(ended.length);
   }
-  const refused = await failureOf(async (options) => {
+  const rejected = await failureOf(async (options) => {
     for await (const _ of first.topology.watchTopology({}, options)) shown++;
   });
-  expect(refused).toMatchObject({ code: 8, detail: { reason: 13, safeToRetry: true } });
-  expect(refused.details).toContain('1,000 long streams are open on this node');
+  expect(rejected).toMatchObject({ code: 8, detail: { reason: 13, safeToRetry: true } });
+  expect(rejected.details).toContain('1,000 long streams are open on this node');
   aborts[0]?.abort();
   await expect.poll(() => watched.viewListeners).toBe(999);
   ended.push(watch(first));
@@ -185,7 +185,7 @@ test('a node opens 1,000 watches, refuses one more by name, and opens it when an
 test('a key is located: its token, its homes, and who would stand in', async () => {
   const located = await clients.topology.locate({ key: { key: Buffer.from('k') } });
   expect(located.token).toMatch(/^[0-9a-f]{16}$/);
-  expect(located.replicas.map(({ home }) => home)).toEqual([true, true, true, false]);
+  expect(located.replicas.map(({ home: replica }) => replica)).toEqual([true, true, true, false]);
   expect(new Set(located.replicas.map((replica) => replica.nodeId)).size).toBe(4);
   expect(located.replicas.find((replica) => replica.nodeId === 'n3')?.state).toBe(4);
   const again = await clients.topology.locate({ key: { key: Buffer.from('k'), bucket: 'default' } });
@@ -203,9 +203,9 @@ test('the placement of a bucket is the table that keys are located by', async ()
   for (let i = 0; i < 50; i++) {
     const { token, replicas } = await clients.topology.locate({ key: { key: Buffer.from(`key-${i}`) } });
     const partition = Number(BigInt(`0x${token}`) >> BigInt(64 - placement.partitionBits));
-    const homes = placement.homes.slice(partition * 3, partition * 3 + 3);
-    expect(homes.map((index) => placement.nodes[index]?.id)).toEqual(
-      replicas.filter(({ home }) => home).map((replica) => replica.nodeId),
+    const primaries = placement.homes.slice(partition * 3, partition * 3 + 3);
+    expect(primaries.map((index) => placement.nodes[index]?.id)).toEqual(
+      replicas.filter(({ home: replica }) => replica).map((replica) => replica.nodeId),
     );
   }
   expect(await clients.topology.getPlacement({ bucket: 'a' })).toEqual(placement);
@@ -216,10 +216,10 @@ test('the placement of a bucket is the table that keys are located by', async ()
 });
 
 test('the status of a node: itself, its figures, its alarms', async () => {
-  const answer = await clients.diagnostic.getNodeStatus({});
-  expect(answer.node?.id).toBe('n1');
-  expect(answer.gauges).toEqual({ requests_in_flight: 1 });
-  expect(answer.alarms).toEqual(['n3 is failed']);
+  const response = await clients.diagnostic.getNodeStatus({});
+  expect(response.node?.id).toBe('n1');
+  expect(response.gauges).toEqual({ requests_in_flight: 1 });
+  expect(response.alarms).toEqual(['n3 is failed']);
 });
 
 // ---- inspecting a key ----------------------------------------------------------------------
@@ -244,10 +244,10 @@ function record(...versions: Version[]): VersionedRecord {
   return { clock: versions.map(({ dot }) => dot), versions };
 }
 
-function view(node: string, answer: VersionedRecord | 'absent' | 'damaged' | 'unreachable'): ReplicaView {
-  if (answer === 'absent' || answer === 'damaged') return { node: nodeId(node), answer: { kind: answer } };
-  if (answer === 'unreachable') return { node: nodeId(node), answer: { kind: answer, why: 'no route' } };
-  return { node: nodeId(node), answer: { kind: 'found', record: answer, bytes: 77 } };
+function view(node: string, response: VersionedRecord | 'absent' | 'damaged' | 'unreachable'): ReplicaView {
+  if (response === 'absent' || response === 'damaged') return { node: nodeId(node), response: { kind: response } };
+  if (response === 'unreachable') return { node: nodeId(node), response: { kind: response, why: 'no route' } };
+  return { node: nodeId(node), response: { kind: 'found', record: response, bytes: 77 } };
 }
 
 test('replicas are shown side by side, and what they mean together', async () => {
@@ -258,18 +258,18 @@ test('replicas are shown side by side, and what they mean together', async () =>
     view(second, record(version(1, 'live'))),
     view(third, 'unreachable'),
   ];
-  const answer = await clients.diagnostic.inspectKey({ key: { key: Buffer.from('k') } });
-  expect(answer.merged).toHaveLength(2);
-  expect(answer.replicas.map(({ nodeId: id, home }) => [id, home])).toEqual([
+  const response = await clients.diagnostic.inspectKey({ key: { key: Buffer.from('k') } });
+  expect(response.merged).toHaveLength(2);
+  expect(response.replicas.map(({ nodeId: id, home: replica }) => [id, replica])).toEqual([
     [first, true],
     [second, true],
     [third, true],
   ]);
-  expect(answer.replicas[0]).toMatchObject({ storedBytes: 77, damaged: false, error: undefined });
-  expect(answer.replicas[0]?.contextText).toBe('{00000000000001:1:1, 00000000000002:1:1}');
-  expect(answer.replicas[2]?.error).toMatchObject({ code: 14, message: 'no route' });
-  expect(JSON.stringify(answer.merged)).not.toContain(JSON.stringify([...Buffer.from('secret')]));
-  const body = answer.merged[0]?.body;
+  expect(response.replicas[0]).toMatchObject({ storedBytes: 77, damaged: false, error: undefined });
+  expect(response.replicas[0]?.contextText).toBe('{00000000000001:1:1, 00000000000002:1:1}');
+  expect(response.replicas[2]?.error).toMatchObject({ code: 14, message: 'no route' });
+  expect(JSON.stringify(response.merged)).not.toContain(JSON.stringify([...Buffer.from('secret')]));
+  const body = response.merged[0]?.body;
   expect(body?.$case === 'value' && body.value.data.length).toBe(0);
   const withData = await clients.diagnostic.inspectKey({ key: { key: Buffer.from('k') }, includeData: true });
   const full = withData.merged[0]?.body;
@@ -298,8 +298,8 @@ test.each([
     'The key holds 2 versions that raced, 1 of them deleted or expired: read them, merge, and put the result with the ' +
       'context. The record on n2 failed its checksum: it is not served, and is replaced from the others at the next read or write.',
   ],
-] as const)('explanation %#', (answers, sentence) => {
-  const views = answers.map((answer, index) => view(`n${index + 1}`, answer));
-  const merged = answers.find((answer) => typeof answer === 'object');
+] as const)('explanation %#', (responses, sentence) => {
+  const views = responses.map((response, index) => view(`n${index + 1}`, response));
+  const merged = responses.find((response) => typeof response === 'object');
   expect(explain(views, merged, now)).toBe(sentence);
 });

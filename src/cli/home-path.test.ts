@@ -13,11 +13,11 @@ afterEach(() => {
 });
 
 test('~ is the home directory at the beginning of a path, and nowhere else', () => {
-  const home = (): string => '/home/ann';
-  expect(expandHome('~', home)).toBe('/home/ann');
-  expect(expandHome('~/kindred', home)).toBe('/home/ann/kindred');
+  const replica = (): string => '/home/ann';
+  expect(expandHome('~', replica)).toBe('/home/ann');
+  expect(expandHome('~/kindred', replica)).toBe('/home/ann/kindred');
   for (const path of ['/data/~', './~/kindred', '~$letter.docx', 'a~'])
-    expect(expandHome(path, home)).toBe(path);
+    expect(expandHome(path, replica)).toBe(path);
 });
 
 test('every source of storage.path may say ~', () => {

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import type { ResolvePath } from '../config/parse-config.ts';
 
 /** `path` with the home directory in place of a leading `~`. Other paths stay as they are. */
-export function expandHome(path: string, home: () => string = homedir): string {
-  return path === '~' || path.startsWith('~/') ? join(home(), path.slice(1)) : path;
+export function expandHome(path: string, replica: () => string = homedir): string {
+  return path === '~' || path.startsWith('~/') ? join(replica(), path.slice(1)) : path;
 }
 
 /**

@@ -23,7 +23,7 @@ async function errorsOf(child: ChildProcess): Promise<string> {
 test.skipIf(!existsSync('/dev/full'))(
   'an answer that does not fit on the disk is an error of every command',
   async () => {
-    node.answers.get = () => found('red');
+    node.responses.get = () => found('red');
     for (const args of [
       ['get', 'k'],
       ['put', 'k', 'v'],

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { expect, test } from 'vitest';
 import { useScriptedNode } from '../../test/support/fakes/scripted-node.ts';
 import { ConsistencyLevel } from '../gen/kindred/v1/types.ts';
-import { damagedArgument } from './output/argument-text.ts';
+import { corruptArgument } from './output/argument-text.ts';
 
 const { node, run } = useScriptedNode();
 
@@ -55,7 +55,7 @@ test('a command line that does not parse is told as JSON too where that was aske
 });
 
 test('aliases run the commands that they stand for', async () => {
-  node.answers.scan = () => [{ done: true }];
+  node.responses.scan = () => [{ done: true }];
   for (const args of [['set', 'k', 'v'], ['del', 'k'], ['ls'], ['keys']])
     expect((await run(args)).code).toBe(0);
   expect([node.asked.puts, node.asked.deletes, node.asked.scans].map(({ length }) => length)).toEqual([
@@ -105,7 +105,7 @@ test('an argument whose bytes were not UTF-8 is refused, and so is never taken f
   expect((await run(['get', cafe, '--json'])).json()).toMatchObject({ error: { code: 'USAGE' } });
   expect([node.asked.gets, node.asked.puts, node.asked.deletes].flat()).toEqual([]);
   // The character U+FFFD itself is a text as any other.
-  const commandLine = (bytes: Uint8Array) => damagedArgument(['put', cafe], () => bytes);
+  const commandLine = (bytes: Uint8Array) => corruptArgument(['put', cafe], () => bytes);
   expect(commandLine(Buffer.from(`node\0main.ts\0put\0${cafe}\0`))).toBeUndefined();
   expect(commandLine(Buffer.from('node\0main.ts\0put\0caf\xe9\0', 'latin1'))).toBe(cafe);
 });

@@ -1,7 +1,7 @@
 /** The command line of Kindred: how a run ends. */
 
 import { expandAlias } from './aliases.ts';
-import { damagedArgument } from './output/argument-text.ts';
+import { corruptArgument } from './output/argument-text.ts';
 import { CLIENT_EXIT } from './exit-code.ts';
 import { escapingTerminal, type Terminal } from './output/terminal.ts';
 
@@ -20,10 +20,10 @@ export async function runKindred(
 ): Promise<number> {
   const args = expandAlias(typed);
   const terminal = escapingTerminal(streams);
-  const damaged = damagedArgument(args, commandLine);
-  if (damaged !== undefined) {
+  const corrupt = corruptArgument(args, commandLine);
+  if (corrupt !== undefined) {
     const message =
-      `the argument ${JSON.stringify(damaged)} is not valid UTF-8, and was not taken as it is: ` +
+      `the argument ${JSON.stringify(corrupt)} is not valid UTF-8, and was not taken as it is: ` +
       'give KEY and VALUE with --hex or --base64, or the value on standard input with -';
     if (asksForJson(args)) terminal.out(await usageJson(message));
     else terminal.err(`error: ${message}\n`);

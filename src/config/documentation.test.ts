@@ -8,7 +8,7 @@ import { knobs } from './schema.ts';
 const page = readFileSync(new URL('../../docs/reference/configuration.md', import.meta.url), 'utf8');
 
 test('the page mentions only settings that exist', () => {
-  const known = new Set(knobs().map((knob) => knob.path));
+  const known = new Set(knobs().map((setting) => setting.path));
   const sections = new Set([...known].map((path) => path.split('.')[0]));
   const named = [...page.matchAll(/`(([a-z_]+)\.[a-z\d_.]+)`/g)].filter((match) => sections.has(match[2]));
   expect(named.length).toBeGreaterThan(20);

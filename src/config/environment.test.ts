@@ -3,7 +3,7 @@ import { environmentName, readEnvironment } from './environment.ts';
 import { knobs } from './schema.ts';
 
 const PATHS = knobs()
-  .map((knob) => knob.path)
+  .map((setting) => setting.path)
   .filter((path) => !path.includes('[]'));
 
 /** What Kubernetes puts into every pod for a service with one port that has a name. */

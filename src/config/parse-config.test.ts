@@ -105,7 +105,7 @@ test('variables that Kubernetes injects for a service called kindred are not our
   expect(problems({ environment })).toEqual([]);
 });
 
-const refused: [name: string, sources: ConfigSources, expected: RegExp[]][] = [
+const rejected: [name: string, sources: ConfigSources, expected: RegExp[]][] = [
   [
     'unknown section',
     file('clusters: {}\n'),
@@ -252,7 +252,7 @@ const refused: [name: string, sources: ConfigSources, expected: RegExp[]][] = [
   ],
 ];
 
-test.each(refused)('refuses: %s', (_name, sources, expected) => {
+test.each(rejected)('refuses: %s', (_name, sources, expected) => {
   const found = problems(sources);
   expect(found).toHaveLength(expected.length);
   for (const [index, pattern] of expected.entries()) expect(found[index]).toMatch(pattern);
@@ -331,7 +331,7 @@ test('the example file of three nodes is valid for each of them, and they agree'
 });
 
 test('no two knobs share an environment variable', () => {
-  const names = knobs().map((knob) => environmentName(knob.path));
+  const names = knobs().map((setting) => environmentName(setting.path));
   expect(new Set(names).size).toBe(names.length);
 });
 

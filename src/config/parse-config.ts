@@ -14,7 +14,7 @@ import { type Environment, readEnvironment } from './environment.ts';
 import { joiningNode } from './joining-node.ts';
 import { nearest } from './nearest-name.ts';
 import { checkRelations, type Path, type Problem, pathText } from './relations.ts';
-import { checkShape, type Knob, knobs, type RawBucket, type RawConfig } from './schema.ts';
+import { checkShape, type Setting, knobs, type RawBucket, type RawConfig } from './schema.ts';
 import { completeTls } from './tls-config.ts';
 
 /** Where settings come from. Flags win over the environment, and the environment wins over the file. */
@@ -138,8 +138,8 @@ interface Gathered {
 function gather(sources: ConfigSources): Gathered {
   const settable = new Map(
     knobs()
-      .filter((knob) => !knob.path.includes('[]'))
-      .map((knob) => [knob.path, knob]),
+      .filter((setting) => !setting.path.includes('[]'))
+      .map((setting) => [setting.path, setting]),
   );
   const set = new Map<string, string>();
   const { input, lineOf, warnings } =
@@ -150,9 +150,9 @@ function gather(sources: ConfigSources): Gathered {
     ...readEnvironment(sources.environment ?? {}, settable.keys()),
     ...(sources.flags ?? []),
   ]) {
-    const knob = settable.get(path);
-    if (knob === undefined) throw new ConfigError([`${name}: ${noSuchField(path, [...settable.keys()])}`]);
-    assign(input, path, typeof value === 'string' ? readText(knob, value, name) : value);
+    const setting = settable.get(path);
+    if (setting === undefined) throw new ConfigError([`${name}: ${noSuchField(path, [...settable.keys()])}`]);
+    assign(input, path, typeof value === 'string' ? readText(setting, value, name) : value);
     set.set(path, name);
   }
   const origin: Origin = (path) => {
@@ -175,8 +175,8 @@ function noSuchField(path: string, known: readonly string[]): string {
   return `there is no field ${path}${beside.length === 0 ? '' : `; known here: ${beside.join(', ')}`}`;
 }
 
-function readText(knob: Knob, text: string, name: string): unknown {
-  if (knob.reads === 'text') return text;
+function readText(setting: Setting, text: string, name: string): unknown {
+  if (setting.reads === 'text') return text;
   try {
     return parse(text);
   } catch (cause) {

@@ -11,7 +11,7 @@ import { type RawTls, tlsShape } from './tls-config.ts';
 import { millisecondsOf, visible } from './value-text.ts';
 
 /** One leaf of the configuration: what may be set, and how. */
-export interface Knob {
+export interface Setting {
   /** `timeouts.request_ms`; fields of list items as `members[].zone`. */
   readonly path: string;
   /** `text` is taken as it stands from flags and the environment; `data` is read as YAML. */
@@ -369,7 +369,7 @@ export function checkShape(
 }
 
 /** All leaves in the order of the file. Lists (`members`, `buckets`) appear as themselves and with the fields of an item. */
-export function knobs(): Knob[] {
+export function knobs(): Setting[] {
   return [...leaves(shape, '')];
 }
 
@@ -424,7 +424,7 @@ function unwrap(type: z.core.$ZodType): z.core.$ZodType {
   return at;
 }
 
-function* leaves(type: z.core.$ZodType, path: string): Generator<Knob> {
+function* leaves(type: z.core.$ZodType, path: string): Generator<Setting> {
   const inner = unwrap(type);
   if (inner instanceof z.ZodObject) {
     for (const [name, field] of Object.entries(inner.shape)) {

@@ -79,9 +79,9 @@ test('updates that come while the disk is busy are one record write, and each is
   expect(countOf(await cluster.end(first))).toBe(1n);
   await expect.poll(() => cluster.disk.length).toBe(2);
   cluster.disk[1]?.resolve();
-  const answers = (await cluster.end(Promise.all(others))) as readonly WriteResult[];
-  expect(answers.map(countOf)).toEqual(others.map((_, index) => BigInt(index + 2)));
-  expect(answers.map((answer) => answer.kind === 'written' && answer.dot.counter)).toEqual(
+  const responses = (await cluster.end(Promise.all(others))) as readonly WriteResult[];
+  expect(responses.map(countOf)).toEqual(others.map((_, index) => BigInt(index + 2)));
+  expect(responses.map((response) => response.kind === 'written' && response.dot.counter)).toEqual(
     others.map((_, index) => index + 2),
   );
   expect(cluster.of('b').calls).toEqual(['merge', 'merge']);
@@ -149,7 +149,7 @@ test('a node that stood still does not make what waits for its disk: its clients
   const cluster = new SlowCounter();
   const first = cluster.add();
   const waits = [cluster.add(), cluster.add()];
-  cluster.env.standStill(60_000);
+  cluster.env.stall(60_000);
   cluster.disk[0]?.resolve();
   for (const update of waits)
     expect(await cluster.end(update)).toEqual({ kind: 'expired', outcome: 'not-applied' });

@@ -20,7 +20,7 @@ import { ReplicatedWrite, type ReplicatedWriteDependencies } from './replicated-
 import type { MisplacedWrite, WritePlan } from './write-plan.ts';
 
 export type UpdateOperation = WriteOperation & { readonly intent: UpdateIntent };
-type Answer = WriteResult | MisplacedWrite;
+type Response = WriteResult | MisplacedWrite;
 
 export function isUpdate(operation: WriteOperation): operation is UpdateOperation {
   return 'changes' in operation.intent;
@@ -30,7 +30,7 @@ export function isUpdate(operation: WriteOperation): operation is UpdateOperatio
 interface WaitingUpdate {
   readonly operation: UpdateOperation;
   readonly plan: WritePlan;
-  readonly answer: PromiseWithResolvers<Answer>;
+  readonly response: PromiseWithResolvers<Response>;
   /** Set once the update has been made together with another one. */
   made: MadeUpdate | undefined;
 }
@@ -73,23 +73,23 @@ export class CombinedUpdates {
   }
 
   /** Called on a home of the key. Rejects with OperationError. */
-  write(operation: UpdateOperation, plan: WritePlan): Promise<Answer> {
+  write(operation: UpdateOperation, plan: WritePlan): Promise<Response> {
     const key = this.#keys.get(nameOf(operation.recordKey));
     if (key === undefined || !canJoin(operation.intent)) return this.#begin(operation, plan);
-    const update: WaitingUpdate = { operation, plan, answer: Promise.withResolvers(), made: undefined };
+    const update: WaitingUpdate = { operation, plan, response: Promise.withResolvers(), made: undefined };
     key.waiting.push(update);
     this.#deadlines.add(update, operation.deadlineMs);
     if (key.waiting.length >= togetherMax) this.#beginNext(key);
-    return update.answer.promise;
+    return update.response.promise;
   }
 
   /** Makes an update when its turn comes, together with others that wait for the same key. */
-  async #begin(operation: UpdateOperation, plan: WritePlan): Promise<Answer> {
+  async #begin(operation: UpdateOperation, plan: WritePlan): Promise<Response> {
     let joined: readonly WaitingUpdate[] = none;
     const name = nameOf(operation.recordKey);
     const { replica } = this.#parts;
     const together: CoordinatingReplica = {
-      damageOf: (recordKey) => replica.damageOf(recordKey),
+      corruptionOf: (recordKey) => replica.corruptionOf(recordKey),
       prepare: () => replica.prepare(),
       coordinate: (key, _intent, options) => {
         const others = this.#takeWaiting(operation);
@@ -107,9 +107,9 @@ export class CombinedUpdates {
       },
     };
     try {
-      const answer = await new ReplicatedWrite({ ...this.#parts, replica: together }, operation, plan).run();
-      for (const update of joined) this.#end(update).resolve({ ...answer, ...update.made });
-      return answer;
+      const response = await new ReplicatedWrite({ ...this.#parts, replica: together }, operation, plan).run();
+      for (const update of joined) this.#end(update).resolve({ ...response, ...update.made });
+      return response;
     } catch (error) {
       for (const update of joined) this.#end(update).reject(error);
       throw error;
@@ -188,19 +188,19 @@ export class CombinedUpdates {
   }
 
   #timeIsUp(update: WaitingUpdate): void {
-    const { made, operation, answer } = update;
+    const { made, operation, response } = update;
     if (made === undefined) {
       const key = this.#keys.get(nameOf(operation.recordKey));
       if (key !== undefined) key.waiting = key.waiting.filter((other) => other !== update);
     }
     const outcome = made === undefined ? 'not-applied' : 'unknown';
-    answer.reject(new OperationError({ kind: 'expired', outcome }));
+    response.reject(new OperationError({ kind: 'expired', outcome }));
   }
 
   /** Another caller answers the client now. */
-  #end(update: WaitingUpdate): PromiseWithResolvers<Answer> {
+  #end(update: WaitingUpdate): PromiseWithResolvers<Response> {
     this.#deadlines.delete(update);
-    return update.answer;
+    return update.response;
   }
 }
 

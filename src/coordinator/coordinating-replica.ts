@@ -10,7 +10,7 @@ export interface CoordinatingReplica {
   /**
    * Changes whenever the stored record is found damaged. From then on, other replicas may have restored it from what they hold.
    */
-  damageOf(recordKey: Uint8Array): number;
+  corruptionOf(recordKey: Uint8Array): number;
   /** Resolves when `coordinate` can be called, unless another call is quicker. `undefined`: now. */
   prepare(): Promise<void> | undefined;
   /** Makes a version and queues it for the disk. */
@@ -25,7 +25,7 @@ export interface CoordinatingReplica {
       readonly hasQuorum: boolean;
       /** An earlier attempt at the same request that one of the homes remembers. */
       readonly attempt?: Dot | undefined;
-      readonly forgetDamaged: boolean;
+      readonly forgetCorrupt: boolean;
     },
   ): Queued<CoordinatedWrite>;
 }

@@ -44,7 +44,7 @@ test('every replica is inspected, up or not', async () => {
   cluster.of('c').reading = 'not-sent';
   cluster.down.add(nodeId('c'));
   const views = await cluster.coordinator.inspect(recordKey, bucket, timeoutMs);
-  expect(views.map(({ node, answer }) => `${node} ${answer.kind}`)).toEqual([
+  expect(views.map(({ node, response }) => `${node} ${response.kind}`)).toEqual([
     'a absent',
     'b found',
     'c unreachable',

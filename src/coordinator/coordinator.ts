@@ -5,7 +5,7 @@
  * Availability is checked before anything is sent. Whatever fails after that has an unknown outcome.
  */
 
-import { mostAnswers, requirementOf } from '../core/coordinator/consistency-level.ts';
+import { mostResponses, requirementOf } from '../core/coordinator/consistency-level.ts';
 import { invalid, OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
@@ -59,7 +59,7 @@ export interface CoordinatorDependencies {
   /** Limits repairs that no client waits for. */
   readonly repairThrottle: Throttle;
   /** See `ReadRepairDependencies`. */
-  readonly giveUpDamaged: (recordKey: Uint8Array) => void;
+  readonly giveUpCorrupt: (recordKey: Uint8Array) => void;
 }
 
 const none: readonly NodeId[] = [];
@@ -80,7 +80,7 @@ export class Coordinator implements Coordination {
     this.#lists = lists;
     this.#repairs = repairs;
     const planAnew = (operation: WriteOperation): WritePlan => this.#plan(operation, 'begun');
-    const storing = new SharedWait<ReplicatedWrite>((write, error) => write.diskAnswered(error));
+    const storing = new SharedWait<ReplicatedWrite>((write, error) => write.diskResponded(error));
     const deadlines = new Deadlines<ReplicatedWrite>(dependencies.env, (write) => write.timeIsUp());
     this.#parts = { ...dependencies, lists, repairs, planAnew, storing, deadlines };
     this.#reads = new ReadCoordinator(this.#parts, options);
@@ -111,7 +111,7 @@ export class Coordinator implements Coordination {
   /** Throws OperationError. Not async, because every put comes through here. */
   #write(operation: WriteOperation): Promise<WriteResult | MisplacedWrite> {
     const plan = this.#plan(operation, 'new');
-    if (!plan.placed.makers.includes(this.#deps.self)) return this.#passOn(operation, plan);
+    if (!plan.placed.coordinatingReplicas.includes(this.#deps.self)) return this.#passOn(operation, plan);
     return isUpdate(operation)
       ? this.#updates.write(operation, plan)
       : new ReplicatedWrite(this.#parts, operation, plan).run();
@@ -123,10 +123,10 @@ export class Coordinator implements Coordination {
     { placed, groups, fallbacks, standsIn }: WritePlan,
   ): Promise<WriteResult | MisplacedWrite> {
     const { clientOf, env } = this.#deps;
-    const required = mostAnswers(groups);
-    const makersUp = this.#lists.up(placed.makers);
-    if (makersUp.length > 0) {
-      const forwarded = await forwardWrite(operation, makersUp, { required, placed }, { clientOf, env });
+    const required = mostResponses(groups);
+    const coordinatingReplicasUp = this.#lists.up(placed.coordinatingReplicas);
+    if (coordinatingReplicasUp.length > 0) {
+      const forwarded = await forwardWrite(operation, coordinatingReplicasUp, { required, placed }, { clientOf, env });
       if (forwarded.kind === 'forwarded') return forwarded;
       if (forwarded.failures.some(({ reason }) => reason === 'wrong-layout'))
         return { kind: 'misplaced', placed };
@@ -140,22 +140,22 @@ export class Coordinator implements Coordination {
     const { self } = this.#deps;
     const lists = this.#lists;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes } = placed;
+    const { homes: replicas } = placed;
     const requirement = requirementOf(strength, placed.owners, 'write');
     if (requirement.kind === 'invalid') throw invalid('options.consistency', requirement.problem);
     const { groups, hintCounts } = requirement;
 
-    const isMaker = placed.makers.includes(self);
+    const isCoordinatingReplica = placed.coordinatingReplicas.includes(self);
     const fallbacks = handoff === 'sloppy' ? lists.fallbacks(placed, bucket.replication) : none;
-    const standsIn = (hintCounts || handoff === 'sloppy') && !isMaker;
+    const standsIn = (hintCounts || handoff === 'sloppy') && !isCoordinatingReplica;
     const others = fallbacks.length + (standsIn ? 1 : 0);
-    const homesUp = lists.countUp(homes);
-    for (const { nodes, answers } of groups) {
-      const alive = (nodes === homes ? homesUp : lists.countUp(nodes)) + others;
-      if (alive < answers && state === 'new')
-        throw new OperationError({ kind: 'not-enough-replicas', required: answers, alive });
+    const replicasUp = lists.countUp(replicas);
+    for (const { nodes, responses } of groups) {
+      const alive = (nodes === replicas ? replicasUp : lists.countUp(nodes)) + others;
+      if (alive < responses && state === 'new')
+        throw new OperationError({ kind: 'not-enough-replicas', required: responses, alive });
     }
-    return { placed, groups, fallbacks, alive: homesUp + others, standsIn };
+    return { placed, groups, fallbacks, alive: replicasUp + others, standsIn };
   }
 
   /** Merges a record that was exported. Rejects with OperationError. */
@@ -168,9 +168,9 @@ export class Coordinator implements Coordination {
   }
 
   inspect(recordKey: Uint8Array, { name }: Bucket, deadlineMs: number): Promise<readonly ReplicaView[]> {
-    const { homes, layoutVersion: placedBy } = this.#lists.place(name, recordKey);
+    const { homes: replicas, layoutVersion: placedBy } = this.#lists.place(name, recordKey);
     const timeoutMs = Math.max(1, deadlineMs - this.#deps.env.clock.monotonicMs());
-    return inspectKey(homes.map(this.#deps.clientOf), { recordKey, placedBy }, timeoutMs);
+    return inspectKey(replicas.map(this.#deps.clientOf), { recordKey, placedBy }, timeoutMs);
   }
 
   /** Compares and repairs the key's replicas when there is time. */

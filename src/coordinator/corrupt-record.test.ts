@@ -24,10 +24,10 @@ for (const [how, down, known] of [
     own.reading = 'record-damaged';
     if (known) cluster.of('b').record = recordOf(5);
     const forgot: boolean[] = [];
-    cluster.coordinate = (_key, _intent, { forgetDamaged }) => {
-      forgot.push(forgetDamaged);
-      const isDamaged = own.record === undefined && !forgetDamaged;
-      return queued(isDamaged ? { kind: 'damaged' } : madeOf(recordOf(9)));
+    cluster.coordinate = (_key, _intent, { forgetCorrupt }) => {
+      forgot.push(forgetCorrupt);
+      const isCorrupt = own.record === undefined && !forgetCorrupt;
+      return queued(isCorrupt ? { kind: 'damaged' } : madeOf(recordOf(9)));
     };
     const result = await cluster.end(cluster.write('quorum'));
     expect(forgot).toEqual([false, !known]);
@@ -52,10 +52,10 @@ test('a write is not made from nothing where its damaged record was not restored
     read(...call);
   };
   const forgot: boolean[] = [];
-  cluster.coordinate = (_key, _intent, { forgetDamaged }) => {
-    forgot.push(forgetDamaged);
-    const isDamaged = own.record === undefined && !forgetDamaged;
-    return queued(isDamaged ? { kind: 'damaged' } : madeOf(recordOf(9)));
+  cluster.coordinate = (_key, _intent, { forgetCorrupt }) => {
+    forgot.push(forgetCorrupt);
+    const isCorrupt = own.record === undefined && !forgetCorrupt;
+    return queued(isCorrupt ? { kind: 'damaged' } : madeOf(recordOf(9)));
   };
   const deadlineMs = cluster.env.clock.monotonicMs() + 30_000;
   expect(await cluster.end(cluster.write('quorum', { deadlineMs }))).toMatchObject({
@@ -118,11 +118,11 @@ test('a write whose record was damaged here is given up at once where too few ot
 
 test('a damaged record is restored from what the others hold once the damage is known', async () => {
   const cluster = new CoordinatedCluster('abc');
-  const [other, damaged] = [cluster.of('b'), cluster.of('c')];
+  const [other, corrupt] = [cluster.of('b'), cluster.of('c')];
   for (const node of ['a', 'b']) cluster.of(node).record = recordOf(5);
-  damaged.reading = 'record-damaged';
-  const read = damaged.read.bind(damaged);
-  damaged.read = (...call) => {
+  corrupt.reading = 'record-damaged';
+  const read = corrupt.read.bind(corrupt);
+  corrupt.read = (...call) => {
     // Acknowledged by this home and the damaged one after the other was read, and before the damage was met.
     other.record = recordOf(5, 6);
     read(...call);
@@ -138,7 +138,7 @@ test('a damaged record is restored from what the others hold once the damage is 
   }
   cluster.coordinator.repairLater(bucket, recordKey);
   while (cluster.coordinator.repairsPending > 0) await Promise.resolve();
-  expect(damaged.record).toEqual(recordOf(5, 6));
+  expect(corrupt.record).toEqual(recordOf(5, 6));
   // One that is only behind may have rotted since it was read: it is not restored from that.
   expect([...origins].map(([name, seen]) => [name, ...seen])).toEqual([
     ['a', 'read-repair'],

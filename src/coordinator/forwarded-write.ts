@@ -5,7 +5,7 @@ import { unmetLevel } from '../core/coordinator/unmet-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Env } from '../env/env.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
-import type { ForwardAnswer, Placed, ReplicaClient } from './replica-client.ts';
+import type { ForwardResponse, Placed, ReplicaClient } from './replica-client.ts';
 
 /** These reasons prove that a node did nothing with the write. */
 const didNothing: ReadonlySet<string> = new Set<ReplicaFailure['reason']>([
@@ -46,12 +46,12 @@ export async function forwardWrite(
     if (leftMs <= 0) throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
     // A little less than the time that is left, so that the other node's answer arrives before this node gives up.
     const timeoutMs = Math.max(1, leftMs * 0.95);
-    const answer = await new Promise<ForwardAnswer>((resolve) =>
+    const response = await new Promise<ForwardResponse>((resolve) =>
       clientOf(node).forward(bytes, timeoutMs, resolve, layoutVersion),
     );
-    if (answer.kind === 'result') return { kind: 'forwarded', result: answer.bytes };
-    failures.push({ node, reason: answer.reason });
-    if (!didNothing.has(answer.reason)) {
+    if (response.kind === 'result') return { kind: 'forwarded', result: response.bytes };
+    failures.push({ node, reason: response.reason });
+    if (!didNothing.has(response.reason)) {
       throw unmetLevel({ outcome: 'unknown', required, alive: alive.length, answered: 0, failures });
     }
   }

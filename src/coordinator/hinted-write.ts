@@ -56,7 +56,7 @@ export class HintsOnlyWrite {
   readonly #deps: HintsOnlyDependencies;
   readonly #operation: WriteOperation;
   readonly #plan: HintsOnlyPlan;
-  readonly #answer: PromiseWithResolvers<WriteResult> = Promise.withResolvers<WriteResult>();
+  readonly #response: PromiseWithResolvers<WriteResult> = Promise.withResolvers<WriteResult>();
   readonly #timer: Timer;
   #state: State = 'waiting';
   /** Other nodes that were asked to keep a hint and have not answered. */
@@ -83,9 +83,9 @@ export class HintsOnlyWrite {
       .then((made) => this.#stored(made))
       .catch((error: unknown) => {
         this.#timer.cancel();
-        this.#answer.reject(error);
+        this.#response.reject(error);
       });
-    return this.#answer.promise;
+    return this.#response.promise;
   }
 
   #mayBegin(): boolean {
@@ -123,7 +123,7 @@ export class HintsOnlyWrite {
     }
     const outcome = this.#state === 'waiting' ? 'not-applied' : 'unknown';
     this.#state = 'overdue';
-    this.#answer.reject(new OperationError({ kind: 'expired', outcome }));
+    this.#response.reject(new OperationError({ kind: 'expired', outcome }));
   }
 
   /** Asks as many nodes as are still needed. Answers when enough nodes keep a hint, or when that is no longer possible. */
@@ -138,21 +138,21 @@ export class HintsOnlyWrite {
     if (this.#kept >= required) {
       this.#state = 'decided';
       this.#timer.cancel();
-      this.#answer.resolve(result);
+      this.#response.resolve(result);
     } else if (this.#waiting.size === 0) this.#fail();
   }
 
   #ask(fallback: NodeId, index: number, bytes: Uint8Array, next: () => void): void {
     const { clientOf, hints } = this.#deps;
-    const { homes } = this.#plan.placed;
-    const target = homes[index % homes.length] as NodeId;
+    const { homes: replicas } = this.#plan.placed;
+    const target = replicas[index % replicas.length] as NodeId;
     const mark = hints.markOf(target);
     this.#waiting.add(fallback);
-    clientOf(fallback).keepHint(target, this.#operation.recordKey, bytes, mark, this.#timeoutMs, (answer) => {
+    clientOf(fallback).keepHint(target, this.#operation.recordKey, bytes, mark, this.#timeoutMs, (response) => {
       if (!this.#waiting.delete(fallback)) return;
-      if (answer.kind === 'stored') this.#kept++;
+      if (response.kind === 'stored') this.#kept++;
       else {
-        const reason = answer.kind === 'full' ? 'overloaded' : answer.reason;
+        const reason = response.kind === 'full' ? 'overloaded' : response.reason;
         this.#failures.push({ node: fallback, reason });
       }
       next();
@@ -164,7 +164,7 @@ export class HintsOnlyWrite {
     this.#state = 'decided';
     this.#timer.cancel();
     const { required, fallbacks } = this.#plan;
-    this.#answer.reject(
+    this.#response.reject(
       unmetLevel({
         outcome: 'unknown',
         required,

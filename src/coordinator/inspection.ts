@@ -2,13 +2,13 @@
 
 import { MalformedError } from '../core/binary.ts';
 import type { Dot } from '../core/causality/clocks.ts';
-import { type AnswerGroup, countIn, lackingGroup } from '../core/coordinator/consistency-level.ts';
+import { type ResponseGroup, countIn, lackingGroup } from '../core/coordinator/consistency-level.ts';
 import type { ReplicaFailure } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { ReplicaView } from './operation.ts';
-import type { FindAnswer, ReadAnswer, ReplicaClient } from './replica-client.ts';
+import type { FindResponse, ReplicaReadResponse, ReplicaClient } from './replica-client.ts';
 
 /** A key, and the number of the map by which it was placed. */
 export interface AskedKey {
@@ -29,7 +29,7 @@ export function inspectKey(
           recordKey,
           false,
           timeoutMs,
-          (answer) => resolve({ node: client.node, answer: viewOf(answer) }),
+          (response) => resolve({ node: client.node, response: viewOf(response) }),
           placedBy,
         ),
       ),
@@ -37,12 +37,12 @@ export function inspectKey(
   return Promise.all(views);
 }
 
-function viewOf(answer: ReadAnswer): ReplicaView['answer'] {
-  switch (answer.kind) {
+function viewOf(response: ReplicaReadResponse): ReplicaView['response'] {
+  switch (response.kind) {
     case 'record':
-      if (answer.bytes === undefined) return { kind: 'absent' };
+      if (response.bytes === undefined) return { kind: 'absent' };
       try {
-        return { kind: 'found', record: decodeShownRecord(answer.bytes, crc32), bytes: answer.bytes.length };
+        return { kind: 'found', record: decodeShownRecord(response.bytes, crc32), bytes: response.bytes.length };
       } catch (error) {
         if (error instanceof MalformedError) return { kind: 'damaged' };
         throw error;
@@ -50,8 +50,8 @@ function viewOf(answer: ReadAnswer): ReplicaView['answer'] {
     case 'digest':
       return { kind: 'unreachable', why: 'answered a digest to a question for the record' };
     case 'failed':
-      if (answer.reason === 'record-damaged') return { kind: 'damaged' };
-      return { kind: 'unreachable', why: answer.reason };
+      if (response.reason === 'record-damaged') return { kind: 'damaged' };
+      return { kind: 'unreachable', why: response.reason };
   }
 }
 
@@ -73,24 +73,24 @@ export function findWrite(
   clients: readonly ReplicaClient[],
   { recordKey, placedBy }: AskedKey,
   requestId: Uint8Array,
-  groups: readonly AnswerGroup[],
+  groups: readonly ResponseGroup[],
   timeoutMs: number,
 ): Promise<FoundWrite> {
   return new Promise((resolve) => {
     const failures: ReplicaFailure[] = [];
     const unseen = new Set<NodeId>();
     for (const client of clients) {
-      const found = (answer: FindAnswer): void => {
-        if (answer.kind === 'found') resolve({ kind: 'applied', dot: answer.dot });
-        else if (answer.kind === 'unseen') unseen.add(client.node);
-        else failures.push({ node: client.node, reason: answer.reason });
+      const found = (response: FindResponse): void => {
+        if (response.kind === 'found') resolve({ kind: 'applied', dot: response.dot });
+        else if (response.kind === 'unseen') unseen.add(client.node);
+        else failures.push({ node: client.node, reason: response.reason });
         if (unseen.size + failures.length < clients.length) return;
-        const hasAnswered = (node: NodeId): boolean => unseen.has(node);
-        const lacking = lackingGroup(groups, hasAnswered);
+        const hasResponded = (node: NodeId): boolean => unseen.has(node);
+        const lacking = lackingGroup(groups, hasResponded);
         if (lacking === undefined) resolve({ kind: 'not-seen' });
         else {
-          const answered = countIn(lacking, hasAnswered);
-          resolve({ kind: 'unmet', required: lacking.answers, answered, failures });
+          const responded = countIn(lacking, hasResponded);
+          resolve({ kind: 'unmet', required: lacking.responses, answered: responded, failures });
         }
       };
       client.find(recordKey, requestId, timeoutMs, found, placedBy);

@@ -10,13 +10,13 @@ import type { Timers } from '../env/env.ts';
 import { EngineError } from '../storage/engine.ts';
 import type {
   FailedCall,
-  FindAnswer,
-  ForwardAnswer,
-  KeepAnswer,
-  MergeAnswer,
+  FindResponse,
+  ForwardResponse,
+  KeepResponse,
+  MergeResponse,
   MergeOptions,
   PlacingLayout,
-  ReadAnswer,
+  ReplicaReadResponse,
   ReplicaClient,
 } from './replica-client.ts';
 
@@ -48,8 +48,8 @@ export interface LocalRecords {
   merge(
     recordKey: Uint8Array,
     record: Uint8Array,
-    options: { readonly sync: boolean; readonly restoreDamaged: boolean; readonly placedBy: number },
-  ): Promise<Extract<MergeAnswer, { readonly kind: 'merged' }> | { readonly kind: 'damaged' }>;
+    options: { readonly sync: boolean; readonly restoreCorrupt: boolean; readonly placedBy: number },
+  ): Promise<Extract<MergeResponse, { readonly kind: 'merged' }> | { readonly kind: 'damaged' }>;
   findWrite(
     recordKey: Uint8Array,
     requestId: Uint8Array,
@@ -83,21 +83,21 @@ export class LocalReplica implements ReplicaClient {
     recordKey: Uint8Array,
     digestOnly: boolean,
     _timeoutMs: number,
-    done: (answer: ReadAnswer) => void,
+    done: (response: ReplicaReadResponse) => void,
     placedBy: number,
   ): void {
     if (placedBy !== this.#deps.layout.serving) {
       done(wrongLayout);
       return;
     }
-    let answer: ReadAnswer;
+    let response: ReplicaReadResponse;
     try {
-      answer = answerOf(this.#deps.records.read(recordKey), digestOnly);
+      response = responseOf(this.#deps.records.read(recordKey), digestOnly);
     } catch (error) {
       if (!(error instanceof EngineError)) throw error;
-      answer = { kind: 'failed', reason: 'storage-failed' };
+      response = { kind: 'failed', reason: 'storage-failed' };
     }
-    done(answer);
+    done(response);
   }
 
   /** Gives up after `timeoutMs`, like the link to a peer, because the disk may take longer. */
@@ -106,7 +106,7 @@ export class LocalReplica implements ReplicaClient {
     record: Uint8Array,
     options: MergeOptions,
     timeoutMs: number,
-    done: (answer: MergeAnswer) => void,
+    done: (response: MergeResponse) => void,
     placedBy: number,
   ): void {
     const { records, layout, onUnexpected } = this.#deps;
@@ -114,40 +114,40 @@ export class LocalReplica implements ReplicaClient {
       done(wrongLayout);
       return;
     }
-    const answer = this.#inTime(timeoutMs, done);
+    const response = this.#inTime(timeoutMs, done);
     const { origin, sync, receiverMark } = options;
     // The hint was kept for a node that is no longer a home, and this node is one now. So it is checked like a hint from a peer.
     if (origin === 'hint' && this.#isOutdated(recordKey, record, receiverMark ?? 0)) {
-      answer({ kind: 'failed', reason: 'outdated' });
+      response({ kind: 'failed', reason: 'outdated' });
       return;
     }
     records
-      .merge(recordKey, record, { sync, restoreDamaged: origin === 'restore', placedBy })
+      .merge(recordKey, record, { sync, restoreCorrupt: origin === 'restore', placedBy })
       .then(
-        (merged): MergeAnswer =>
+        (merged): MergeResponse =>
           merged.kind === 'merged' ? merged : { kind: 'failed', reason: 'record-damaged' },
-        (error: unknown): MergeAnswer => {
+        (error: unknown): MergeResponse => {
           if (error instanceof MalformedError) return { kind: 'failed', reason: 'refused' };
           if (error instanceof WrongLayoutError) return wrongLayout;
           if (!(error instanceof EngineError)) onUnexpected(error);
           return { kind: 'failed', reason: 'storage-failed' };
         },
       )
-      .then(answer)
+      .then(response)
       .catch(onUnexpected);
   }
 
   /** The same as `done`, but with the answer `timed-out` if there is none after `timeoutMs`. */
-  #inTime<Answer>(timeoutMs: number, done: (answer: Answer | FailedCall) => void): typeof done {
-    let isAnswered = false;
-    const answer = (given: Answer | FailedCall): void => {
-      if (isAnswered) return;
-      isAnswered = true;
+  #inTime<Response>(timeoutMs: number, done: (response: Response | FailedCall) => void): typeof done {
+    let isResponded = false;
+    const response = (given: Response | FailedCall): void => {
+      if (isResponded) return;
+      isResponded = true;
       timer.cancel();
       done(given);
     };
-    const timer = this.#deps.timers.after(timeoutMs, () => answer({ kind: 'failed', reason: 'timed-out' }));
-    return answer;
+    const timer = this.#deps.timers.after(timeoutMs, () => response({ kind: 'failed', reason: 'timed-out' }));
+    return response;
   }
 
   /** False for a key that cannot be placed, because the merge refuses it. */
@@ -164,14 +164,14 @@ export class LocalReplica implements ReplicaClient {
     recordKey: Uint8Array,
     requestId: Uint8Array,
     timeoutMs: number,
-    done: (answer: FindAnswer) => void,
+    done: (response: FindResponse) => void,
     placedBy: number,
   ): void {
     if (placedBy !== this.#deps.layout.serving) {
       done(wrongLayout);
       return;
     }
-    let answer: FindAnswer;
+    let response: FindResponse;
     try {
       const found = this.#deps.records.findWrite(recordKey, requestId);
       if (found.kind === 'found' && found.stored !== undefined) {
@@ -182,12 +182,12 @@ export class LocalReplica implements ReplicaClient {
         );
         return;
       }
-      answer = found.kind === 'damaged' ? { kind: 'failed', reason: 'record-damaged' } : found;
+      response = found.kind === 'damaged' ? { kind: 'failed', reason: 'record-damaged' } : found;
     } catch (error) {
       if (!(error instanceof EngineError)) throw error;
-      answer = { kind: 'failed', reason: 'storage-failed' };
+      response = { kind: 'failed', reason: 'storage-failed' };
     }
-    done(answer);
+    done(response);
   }
 
   keepHint(
@@ -196,17 +196,17 @@ export class LocalReplica implements ReplicaClient {
     _record: Uint8Array,
     _targetMark: number,
     _timeoutMs: number,
-    _done: (answer: KeepAnswer) => void,
+    _done: (response: KeepResponse) => void,
   ): void {
     throw new Error('assertion failed: a node does not stand in for itself');
   }
 
-  forward(_operation: Uint8Array, _timeoutMs: number, _done: (answer: ForwardAnswer) => void): void {
+  forward(_operation: Uint8Array, _timeoutMs: number, _done: (response: ForwardResponse) => void): void {
     throw new Error('assertion failed: a node does not forward to itself');
   }
 }
 
-function answerOf(stored: LocalRead, digestOnly: boolean): ReadAnswer {
+function responseOf(stored: LocalRead, digestOnly: boolean): ReplicaReadResponse {
   if (stored.kind === 'damaged') return { kind: 'failed', reason: 'record-damaged' };
   if (stored.kind === 'absent')
     return digestOnly ? { kind: 'digest', digest: absentDigest } : { kind: 'record', bytes: undefined };

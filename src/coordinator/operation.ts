@@ -81,7 +81,7 @@ export type WriteResult =
 /** One replica's own view of a key, for diagnosis. */
 export interface ReplicaView {
   readonly node: NodeId;
-  readonly answer:
+  readonly response:
     | { readonly kind: 'found'; readonly record: VersionedRecord; readonly bytes: number }
     | { readonly kind: 'absent' }
     | { readonly kind: 'damaged' }

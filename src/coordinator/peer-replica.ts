@@ -10,13 +10,13 @@ import {
   digestLength,
   digestName,
   type FailedCall,
-  type FindAnswer,
-  type ForwardAnswer,
-  type KeepAnswer,
-  type MergeAnswer,
+  type FindResponse,
+  type ForwardResponse,
+  type KeepResponse,
+  type MergeResponse,
   type MergeOptions,
   type MergeOrigin,
-  type ReadAnswer,
+  type ReplicaReadResponse,
   type ReplicaClient,
 } from './replica-client.ts';
 
@@ -40,10 +40,10 @@ export class PeerReplica implements ReplicaClient {
     recordKey: Uint8Array,
     digestOnly: boolean,
     timeoutMs: number,
-    done: (answer: ReadAnswer) => void,
+    done: (response: ReplicaReadResponse) => void,
     placedBy: number,
   ): void {
-    const answered = (outcome: CallOutcome) => {
+    const responded = (outcome: CallOutcome) => {
       const reply = replyOf(outcome, 'stored');
       if (reply.kind === 'failed') return done(reply);
       const { found, record, digest } = reply.value;
@@ -55,7 +55,7 @@ export class PeerReplica implements ReplicaClient {
       }
       return done({ kind: 'record', bytes: found ? record : undefined });
     };
-    this.#link.call({ $case: 'read', value: { key: recordKey, digestOnly } }, timeoutMs, answered, placedBy);
+    this.#link.call({ $case: 'read', value: { key: recordKey, digestOnly } }, timeoutMs, responded, placedBy);
   }
 
   merge(
@@ -63,7 +63,7 @@ export class PeerReplica implements ReplicaClient {
     record: Uint8Array,
     options: MergeOptions,
     timeoutMs: number,
-    done: (answer: MergeAnswer) => void,
+    done: (response: MergeResponse) => void,
     placedBy: number,
   ): void {
     const value = {
@@ -73,7 +73,7 @@ export class PeerReplica implements ReplicaClient {
       sync: options.sync,
       receiverMark: options.receiverMark ?? 0,
     };
-    const answered = (outcome: CallOutcome) => {
+    const responded = (outcome: CallOutcome) => {
       const reply = replyOf(outcome, 'merged');
       if (reply.kind === 'failed') return done(reply);
       const { changed, synced, record: held } = reply.value;
@@ -83,17 +83,17 @@ export class PeerReplica implements ReplicaClient {
           : { kind: 'merged', changed, synced, withoutReplaced: held },
       );
     };
-    this.#link.call({ $case: 'merge', value }, timeoutMs, answered, placedBy);
+    this.#link.call({ $case: 'merge', value }, timeoutMs, responded, placedBy);
   }
 
   find(
     recordKey: Uint8Array,
     requestId: Uint8Array,
     timeoutMs: number,
-    done: (answer: FindAnswer) => void,
+    done: (response: FindResponse) => void,
     placedBy: number,
   ): void {
-    const answered = (outcome: CallOutcome) => {
+    const responded = (outcome: CallOutcome) => {
       const reply = replyOf(outcome, 'found');
       if (reply.kind === 'failed') return done(reply);
       const { found, dot } = reply.value;
@@ -103,7 +103,7 @@ export class PeerReplica implements ReplicaClient {
         dot: { replica: replicaId(dot.replica), epoch: dot.epoch, counter: dot.counter },
       });
     };
-    this.#link.call({ $case: 'find', value: { key: recordKey, requestId } }, timeoutMs, answered, placedBy);
+    this.#link.call({ $case: 'find', value: { key: recordKey, requestId } }, timeoutMs, responded, placedBy);
   }
 
   keepHint(
@@ -112,7 +112,7 @@ export class PeerReplica implements ReplicaClient {
     record: Uint8Array,
     targetMark: number,
     timeoutMs: number,
-    done: (answer: KeepAnswer) => void,
+    done: (response: KeepResponse) => void,
   ): void {
     const value = { target, key: recordKey, record, targetMark };
     this.#link.call({ $case: 'keepHint', value }, timeoutMs, (outcome) => {
@@ -125,15 +125,15 @@ export class PeerReplica implements ReplicaClient {
   forward(
     operation: Uint8Array,
     timeoutMs: number,
-    done: (answer: ForwardAnswer) => void,
+    done: (response: ForwardResponse) => void,
     placedBy: number,
   ): void {
-    const answered = (outcome: CallOutcome) => {
+    const responded = (outcome: CallOutcome) => {
       const reply = replyOf(outcome, 'operationResult');
       if (reply.kind === 'failed') return done(reply);
       return done({ kind: 'result', bytes: reply.value });
     };
-    this.#link.call({ $case: 'forwarded', value: { operation } }, timeoutMs, answered, placedBy);
+    this.#link.call({ $case: 'forwarded', value: { operation } }, timeoutMs, responded, placedBy);
   }
 }
 

@@ -30,12 +30,12 @@ test('repair after the answer: a quorum read is not answered while the replica t
   const repairs: (() => void)[] = [];
   cluster.of('a').merge = (_key, _bytes, { sync }, _timeoutMs, done) =>
     repairs.push(() => done({ kind: 'merged', changed: true, synced: sync }));
-  let answered = false;
+  let responded = false;
   const read = cluster.read('quorum').finally(() => {
-    answered = true;
+    responded = true;
   });
   for (let turn = 0; turn < 100; turn++) await Promise.resolve();
-  expect([repairs.length, answered]).toEqual([1, false]);
+  expect([repairs.length, responded]).toEqual([1, false]);
   for (const store of repairs) store();
   expect(await cluster.end(read)).toMatchObject({ record: recordOf(5), report: { answered: 2 } });
 });

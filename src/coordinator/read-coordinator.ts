@@ -4,7 +4,7 @@ import { MalformedError } from '../core/binary.ts';
 import { siblingsOf, type VersionedRecord } from '../core/causality/record.ts';
 import {
   lackingGroup,
-  mostAnswers,
+  mostResponses,
   quorumOf,
   requirementOf,
   type Strength,
@@ -23,7 +23,7 @@ import { type ReadAttempt, ReadRun, type ReadRunDependencies, type ReadRunResult
 import {
   type Placed,
   type PreferenceLists,
-  type ReadAnswer,
+  type ReplicaReadResponse,
   type ReplicaClient,
   recordOf,
 } from './replica-client.ts';
@@ -74,13 +74,13 @@ export class ReadCoordinator {
     const { bucket, recordKey, strength } = operation;
     const { lists, env, observe, self, repairs } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes, owners, layoutVersion } = placed;
+    const { homes: replicas, owners, layoutVersion } = placed;
     const wanted = attemptOf(strength, owners);
-    if (mostAnswers(wanted.groups) === 1) {
+    if (mostResponses(wanted.groups) === 1) {
       const here = this.#readHere(operation, placed);
       if (here !== undefined) return here;
     }
-    const nearest = lists.up(homes);
+    const nearest = lists.up(replicas);
     // Rare path, safe: the order only saves time, and any home may answer.
     const candidates = env.rarePath('read-farthest-first') ? nearest.toReversed() : nearest;
     const levels: Strength[] = [strength];
@@ -132,7 +132,7 @@ export class ReadCoordinator {
    * Reads a key that this node has a copy of, if one answer is enough. This takes no run, no promise and no other node.
    * `undefined`: one answer is not enough, or the copy cannot be read. Then others are asked.
    */
-  #readHere(operation: ReadOperation, { homes, owners, layoutVersion }: Placed): ReadResult | undefined {
+  #readHere(operation: ReadOperation, { homes: replicas, owners, layoutVersion }: Placed): ReadResult | undefined {
     const { bucket, recordKey, strength, minContext } = operation;
     const { env, observe, self, clientOf, repairs } = this.#deps;
     // Rare path, safe: the other way reads the same from any replica.
@@ -143,7 +143,7 @@ export class ReadCoordinator {
     const { record } = copy;
     const siblings = siblingsOf(record);
     if (siblings >= bucket.siblingsWarn) observe.manySiblings(bucket, recordKey, siblings);
-    const mayDiffer = homes.length > 1 && env.random.fraction() < this.#options.repairChance;
+    const mayDiffer = replicas.length > 1 && env.random.fraction() < this.#options.repairChance;
     if (mayDiffer || env.rarePath('repair-needlessly')) repairs.later(bucket, recordKey);
     return {
       record,
@@ -163,20 +163,20 @@ export class ReadCoordinator {
     const { bucket, recordKey, strength, deadlineMs } = operation;
     const { lists, clientOf, env } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes, owners, layoutVersion } = placed;
+    const { homes: replicas, owners, layoutVersion } = placed;
     const { groups } = attemptOf(strength, owners);
-    const candidates = lists.up(homes);
+    const candidates = lists.up(replicas);
     const lacking = tooFewUp(groups, (node) => candidates.includes(node));
     if (lacking !== undefined) throw lacking;
     const timeoutMs = Math.max(1, deadlineMs - env.clock.monotonicMs());
     const key = { recordKey, placedBy: layoutVersion };
     const found = await findWrite(candidates.map(clientOf), key, requestId, groups, timeoutMs);
     if (found.kind === 'unmet') {
-      const { required, answered, failures } = found;
+      const { required, answered: responded, failures } = found;
       const isMisplaced = failures.some((failure) => failure.reason === 'wrong-layout');
       if (isMisplaced && (await lists.placeableAnew(placed, deadlineMs)))
         return await this.findWrite(operation, requestId);
-      throw unmetLevel({ outcome: 'not-a-write', required, alive: candidates.length, answered, failures });
+      throw unmetLevel({ outcome: 'not-a-write', required, alive: candidates.length, answered: responded, failures });
     }
     return found;
   }
@@ -198,7 +198,7 @@ export class ReadCoordinator {
         attempts,
         minContext: operation.minContext,
         deadlineMs: operation.deadlineMs,
-        hedgeAfterMs: this.#hedgeAfterMs(candidates, mostAnswers((attempts[0] as ReadAttempt).groups)),
+        hedgeAfterMs: this.#hedgeAfterMs(candidates, mostResponses((attempts[0] as ReadAttempt).groups)),
       };
       new ReadRun(this.#runDeps, options, resolve).start();
     });
@@ -221,13 +221,13 @@ function readOnce(
   recordKey: Uint8Array,
   placedBy: number,
 ): { readonly record: VersionedRecord | undefined } | undefined {
-  let answer: ReadAnswer | undefined;
-  const note = (given: ReadAnswer): void => {
-    answer = given;
+  let response: ReplicaReadResponse | undefined;
+  const note = (given: ReplicaReadResponse): void => {
+    response = given;
   };
   replica.read(recordKey, false, localMs, note, placedBy);
   // The compiler does not see what the callback assigns.
-  const given = answer as ReadAnswer | undefined;
+  const given = response as ReplicaReadResponse | undefined;
   if (given?.kind !== 'record') return undefined;
   try {
     return { record: recordOf(given) };
@@ -241,7 +241,7 @@ function attemptOf(strength: Strength, owners: readonly (readonly NodeId[])[]): 
   const requirement = requirementOf(strength, owners, 'read');
   if (requirement.kind === 'invalid') throw invalid('options.consistency', requirement.problem);
   const { groups } = requirement;
-  return { groups, blockingRepair: groups.some(({ nodes, answers }) => answers >= quorumOf(nodes.length)) };
+  return { groups, blockingRepair: groups.some(({ nodes, responses }) => responses >= quorumOf(nodes.length)) };
 }
 
 function readFailure(
@@ -250,9 +250,9 @@ function readFailure(
   alive: number,
 ): OperationError {
   const { failures } = core;
-  const { required, answered } = core.shortfall;
+  const { required, answered: responded } = core.shortfall;
   if (kind === 'context-not-reached') {
-    return new OperationError({ kind, required, alive, answered, failures });
+    return new OperationError({ kind, required, alive, answered: responded, failures });
   }
-  return unmetLevel({ outcome: 'not-a-write', required, alive, answered, failures });
+  return unmetLevel({ outcome: 'not-a-write', required, alive, answered: responded, failures });
 }

@@ -8,7 +8,7 @@ import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import { withKnownEpochs } from '../core/causality/coordinated-write.ts';
 import { type CausalContext, clockReaches } from '../core/causality/record.ts';
 import {
-  type AnswerGroup,
+  type ResponseGroup,
   lackingGroup,
   quorumGroupsOf,
   restoreGroupsOf,
@@ -32,7 +32,7 @@ export interface ReadRepairDependencies {
   /** Limits repairs that no client waits for. */
   readonly repairThrottle: Throttle;
   /** Called for a key whose record is damaged on this node while no other home holds anything. A repair cannot restore it. */
-  readonly giveUpDamaged: (recordKey: Uint8Array) => void;
+  readonly giveUpCorrupt: (recordKey: Uint8Array) => void;
 }
 
 export interface ReadRepairOptions {
@@ -59,7 +59,7 @@ export interface RepairOutcome {
 interface PlacedRepair extends Omit<ReadRunOptions, 'attempts' | 'restoreFrom'> {
   readonly homes: readonly NodeId[];
   /** A majority of the owners. */
-  readonly quorum: readonly AnswerGroup[];
+  readonly quorum: readonly ResponseGroup[];
 }
 
 const repairMs = 5_000;
@@ -99,34 +99,34 @@ export class ReadRepair {
    * tries again.
    */
   async now(bucket: Bucket, recordKey: Uint8Array, deadlineMs: number): Promise<RepairOutcome> {
-    const { lists, observe, self, giveUpDamaged } = this.#deps;
+    const { lists, observe, self, giveUpCorrupt } = this.#deps;
     // The bucket was deleted meanwhile.
     if (!lists.hasBucket(bucket.name)) return nothingLearned;
-    const { homes, owners } = lists.place(bucket.name, recordKey);
+    const { homes: replicas, owners } = lists.place(bucket.name, recordKey);
     const repair = this.#placed(bucket, recordKey, deadlineMs);
     const { candidates, quorum } = repair;
     if (candidates.length < 2) {
-      const isAlone = homes.length === 1;
+      const isAlone = replicas.length === 1;
       return { restorable: isAlone, isLost: isAlone, hasQuorum: isAlone };
     }
     const attempts: ReadAttempt[] = [];
-    for (let answers = candidates.length; answers >= 1; answers--)
-      attempts.push({ groups: [{ nodes: homes, answers }], blockingRepair: true });
+    for (let responses = candidates.length; responses >= 1; responses--)
+      attempts.push({ groups: [{ nodes: replicas, responses }], blockingRepair: true });
     const options = { ...repair, attempts };
     const restoreFrom = restoreGroupsOf(owners);
 
     let result = await this.#read({ ...options, restoreFrom: undefined });
     // After a replica was read here it may have acknowledged another write, which the damaged replica had acknowledged too. A
     // record restored from the old answers would lack that write. So the others are read again once the damage is known.
-    const isDamaged = result.core.failures.some(({ reason }) => reason === 'record-damaged');
-    if (isDamaged) result = await this.#read({ ...options, restoreFrom });
+    const isCorrupt = result.core.failures.some(({ reason }) => reason === 'record-damaged');
+    if (isCorrupt) result = await this.#read({ ...options, restoreFrom });
 
     const restorable = result.core.canRestore(self, restoreFrom);
     if (result.kind !== 'answer') return { restorable, isLost: false, hasQuorum: false };
     if (result.repairStarted) observe.readRepair('background', 1);
     // The bucket may have been deleted while the others answered.
-    if (isLostHere(result, self, homes.length) && lists.hasBucket(bucket.name)) giveUpDamaged(recordKey);
-    const hasQuorum = result.core.hasAnswers(quorum) && result.core.holdsMerge(self);
+    if (isLostHere(result, self, replicas.length) && lists.hasBucket(bucket.name)) giveUpCorrupt(recordKey);
+    const hasQuorum = result.core.hasResponses(quorum) && result.core.holdsMerge(self);
     return { restorable, isLost: restorable && result.record === undefined, hasQuorum };
   }
 
@@ -145,7 +145,7 @@ export class ReadRepair {
     const { lists, self } = this.#deps;
     if (!lists.hasBucket(bucket.name)) return nothingLearned;
     const repair = this.#placed(bucket, recordKey, deadlineMs);
-    const groups = [...repair.quorum, { nodes: [self], answers: 1 }];
+    const groups = [...repair.quorum, { nodes: [self], responses: 1 }];
     const isUp = (node: NodeId): boolean => repair.candidates.includes(node);
     let attempt: Dot | undefined;
     if (lackingGroup(groups, isUp) === undefined) {
@@ -171,14 +171,14 @@ export class ReadRepair {
 
   #placed(bucket: Bucket, recordKey: Uint8Array, deadlineMs: number): PlacedRepair {
     const { lists, env } = this.#deps;
-    const { homes, owners, layoutVersion: placedBy } = lists.place(bucket.name, recordKey);
+    const { homes: replicas, owners, layoutVersion: placedBy } = lists.place(bucket.name, recordKey);
     return {
       recordKey,
       bucket,
       placedBy,
-      homes,
+      homes: replicas,
       quorum: quorumGroupsOf(owners),
-      candidates: lists.up(homes),
+      candidates: lists.up(replicas),
       minContext: undefined,
       deadlineMs: Math.min(deadlineMs, env.clock.monotonicMs() + repairMs),
       hedgeAfterMs: undefined,
@@ -213,9 +213,9 @@ export class ReadRepair {
 function isLostHere(
   { record, core }: Extract<ReadRunResult, { readonly kind: 'answer' }>,
   self: NodeId,
-  homes: number,
+  replicas: number,
 ): boolean {
-  if (record !== undefined || core.answered !== homes - 1) return false;
+  if (record !== undefined || core.answered !== replicas - 1) return false;
   return core.failures.some(({ node, reason }) => node === self && reason === 'record-damaged');
 }
 

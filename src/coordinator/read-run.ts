@@ -6,7 +6,7 @@
 import { MalformedError } from '../core/binary.ts';
 import type { CausalContext, VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
-import type { AnswerGroup } from '../core/coordinator/consistency-level.ts';
+import type { ResponseGroup } from '../core/coordinator/consistency-level.ts';
 import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import { type Digest, ReadCore, type ReadStep } from '../core/coordinator/read-core.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -16,8 +16,8 @@ import type { Deadlines } from '../env/deadlines.ts';
 import type { Env } from '../env/env.ts';
 import {
   digestOfBytes,
-  type MergeAnswer,
-  type ReadAnswer,
+  type MergeResponse,
+  type ReplicaReadResponse,
   type ReplicaClient,
   recordOf,
 } from './replica-client.ts';
@@ -33,7 +33,7 @@ export interface ReadRunDependencies {
 
 /** A level to try: first the one that was asked for, then the weaker ones that the caller accepts. */
 export interface ReadAttempt {
-  readonly groups: readonly AnswerGroup[];
+  readonly groups: readonly ResponseGroup[];
   readonly blockingRepair: boolean;
 }
 
@@ -44,7 +44,7 @@ export interface ReadRunOptions {
   readonly placedBy: number;
   readonly candidates: readonly NodeId[];
   /** See `ReadCoreOptions`. */
-  readonly restoreFrom: readonly AnswerGroup[] | undefined;
+  readonly restoreFrom: readonly ResponseGroup[] | undefined;
   /** In order. The first one that the answers satisfy is used. */
   readonly attempts: readonly ReadAttempt[];
   readonly minContext: CausalContext | undefined;
@@ -111,7 +111,7 @@ export class ReadRun {
   askOneMore(): void {
     const step = this.#core.hedge();
     if (step.kind === 'ask') this.#deps.onHedge();
-    this.#carryOut(step);
+    this.#execute(step);
   }
 
   /**
@@ -127,14 +127,14 @@ export class ReadRun {
     try {
       do {
         this.#again = false;
-        if (!this.#finished) this.#carryOut(this.#core.step());
+        if (!this.#finished) this.#execute(this.#core.step());
       } while (this.#again);
     } finally {
       this.#advancing = false;
     }
   }
 
-  #carryOut(step: ReadStep): void {
+  #execute(step: ReadStep): void {
     switch (step.kind) {
       case 'wait':
         return;
@@ -179,22 +179,22 @@ export class ReadRun {
         this.#options.recordKey,
         digestOnly,
         this.#remainingMs(),
-        (answer) => this.#answered(node, answer),
+        (response) => this.#responded(node, response),
         this.#options.placedBy,
       );
   }
 
-  #answered(node: NodeId, answer: ReadAnswer): void {
+  #responded(node: NodeId, response: ReplicaReadResponse): void {
     if (this.#finished) return;
-    switch (answer.kind) {
+    switch (response.kind) {
       case 'record':
-        this.#record(node, answer);
+        this.#record(node, response);
         break;
       case 'digest':
-        this.#core.answeredDigest(node, this.#perhapsAnother(answer.digest));
+        this.#core.responseDigest(node, this.#perhapsAnother(response.digest));
         break;
       case 'failed':
-        this.#failed(node, answer.reason);
+        this.#failed(node, response.reason);
         break;
     }
     this.#advance();
@@ -211,9 +211,9 @@ export class ReadRun {
     return this.#deps.env.rarePath('read-digest-differs') ? `${digest} differs` : digest;
   }
 
-  #record(node: NodeId, answer: Extract<ReadAnswer, { readonly kind: 'record' }>): void {
+  #record(node: NodeId, response: Extract<ReplicaReadResponse, { readonly kind: 'record' }>): void {
     try {
-      this.#core.answeredRecord(node, recordOf(answer), answer.digest ?? digestOfBytes(answer.bytes));
+      this.#core.responseRecord(node, recordOf(response), response.digest ?? digestOfBytes(response.bytes));
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
       this.#core.failed(node, 'record-damaged');
@@ -232,13 +232,13 @@ export class ReadRun {
     // A repair must be as durable as the writes of this bucket: on the disk, unless the bucket is buffered.
     const sync = this.#options.bucket.durability !== 'buffered';
     for (const node of nodes) {
-      const options = { origin: this.#core.isDamaged(node) ? 'restore' : 'read-repair', sync } as const;
+      const options = { origin: this.#core.isCorrupt(node) ? 'restore' : 'read-repair', sync } as const;
       const { recordKey, placedBy } = this.#options;
-      const merged = (answer: MergeAnswer): void => {
+      const merged = (response: MergeResponse): void => {
         if (this.#finished) return;
-        if (answer.kind === 'failed') this.#failed(node, answer.reason);
-        else if (sync && !answer.synced) this.#core.failed(node, 'not-synced');
-        else this.#repaired(node, answer.withoutReplaced);
+        if (response.kind === 'failed') this.#failed(node, response.reason);
+        else if (sync && !response.synced) this.#core.failed(node, 'not-synced');
+        else this.#repaired(node, response.withoutReplaced);
         this.#advance();
       };
       this.#deps.clientOf(node).merge(recordKey, bytes, options, this.#remainingMs(), merged, placedBy);

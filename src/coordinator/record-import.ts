@@ -22,7 +22,7 @@ import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 import type { ReadRepair } from './read-repair.ts';
-import type { MergeAnswer, Placed, PreferenceLists, ReplicaClient } from './replica-client.ts';
+import type { MergeResponse, Placed, PreferenceLists, ReplicaClient } from './replica-client.ts';
 import { hintable, type LeftHints } from './replicated-write.ts';
 
 export interface ImportOperation {
@@ -120,13 +120,13 @@ function mergeWith(
 function replicate(
   { env, clientOf, lists, hints, repairs }: RecordImportDependencies,
   { bucket, recordKey, deadlineMs }: ImportOperation,
-  { homes, owners, learners, layoutVersion }: Placed,
+  { homes: replicas, owners, learners, layoutVersion }: Placed,
   bytes: Uint8Array,
 ): Promise<'stored' | 'misplaced'> {
   const requirement = requirementOf({ kind: 'level', level: bucket.writeLevel }, owners, 'write');
   if (requirement.kind === 'invalid') throw invalid('bucket', requirement.problem);
   const { groups } = requirement;
-  const up = lists.up(homes);
+  const up = lists.up(replicas);
   const isUp = (node: NodeId): boolean => up.includes(node);
   const lacking = tooFewUp(groups, isUp);
   if (lacking !== undefined) throw lacking;
@@ -135,16 +135,16 @@ function replicate(
   if (leftMs <= 0) throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
 
   const sync = bucket.durability !== 'buffered';
-  const core = new WriteCore({ homes, groups, syncedOnly: sync });
+  const core = new WriteCore({ homes: replicas, groups, syncedOnly: sync });
   return new Promise((resolve, reject) => {
-    const answered = (home: NodeId, answer: MergeAnswer): void => {
-      if (answer.kind === 'merged') core.acknowledged(home, answer.synced);
+    const responded = (replica: NodeId, response: MergeResponse): void => {
+      if (response.kind === 'merged') core.acknowledged(replica, response.synced);
       else {
-        const { reason } = answer;
+        const { reason } = response;
         if (reason === 'wrong-layout') resolve('misplaced');
         if (reason === 'record-damaged') repairs.later(bucket, recordKey);
-        if (hintable.has(reason)) hints.missed(home, { recordKey, bucket }, bytes, sync);
-        core.failed(home, reason);
+        if (hintable.has(reason)) hints.missed(replica, { recordKey, bucket }, bytes, sync);
+        core.failed(replica, reason);
       }
       const step = core.step();
       if (step.kind === 'done') resolve('stored');
@@ -154,13 +154,13 @@ function replicate(
       }
     };
     const options = { origin: 'write', sync } as const;
-    for (const home of homes)
-      clientOf(home).merge(
+    for (const replica of replicas)
+      clientOf(replica).merge(
         recordKey,
         bytes,
         options,
         leftMs,
-        (answer) => answered(home, answer),
+        (response) => responded(replica, response),
         layoutVersion,
       );
     // If these nodes miss the record, the comparisons for the change of owners bring it.

@@ -34,7 +34,7 @@ export interface FailedCall {
   readonly reason: ReplicaFailureReason;
 }
 
-export type ReadAnswer =
+export type ReplicaReadResponse =
   | {
       readonly kind: 'record';
       readonly bytes: Uint8Array | undefined;
@@ -45,7 +45,7 @@ export type ReadAnswer =
   | { readonly kind: 'digest'; readonly digest: Digest }
   | FailedCall;
 
-export type MergeAnswer =
+export type MergeResponse =
   | {
       readonly kind: 'merged';
       readonly changed: boolean;
@@ -57,15 +57,15 @@ export type MergeAnswer =
     }
   | FailedCall;
 
-export type FindAnswer =
+export type FindResponse =
   | { readonly kind: 'found'; readonly dot: Dot }
   | { readonly kind: 'unseen' }
   | FailedCall;
 
 /** What became of a hint on the other node. */
-export type KeepAnswer = HintOutcome | FailedCall;
+export type KeepResponse = HintOutcome | FailedCall;
 
-export type ForwardAnswer = { readonly kind: 'result'; readonly bytes: Uint8Array } | FailedCall;
+export type ForwardResponse = { readonly kind: 'result'; readonly bytes: Uint8Array } | FailedCall;
 
 /**
  * `placedBy`: the number of the cluster map by which the caller placed the key. A replica that serves by another map does
@@ -77,7 +77,7 @@ export interface ReplicaClient {
     recordKey: Uint8Array,
     digestOnly: boolean,
     timeoutMs: number,
-    done: (answer: ReadAnswer) => void,
+    done: (response: ReplicaReadResponse) => void,
     placedBy: number,
   ): void;
   merge(
@@ -85,7 +85,7 @@ export interface ReplicaClient {
     record: Uint8Array,
     options: MergeOptions,
     timeoutMs: number,
-    done: (answer: MergeAnswer) => void,
+    done: (response: MergeResponse) => void,
     placedBy: number,
   ): void;
   /** Asks the node to keep the record durably for `target`. The node does not have to be a home of the key. */
@@ -95,20 +95,20 @@ export interface ReplicaClient {
     record: Uint8Array,
     targetMark: number,
     timeoutMs: number,
-    done: (answer: KeepAnswer) => void,
+    done: (response: KeepResponse) => void,
   ): void;
   find(
     recordKey: Uint8Array,
     requestId: Uint8Array,
     timeoutMs: number,
-    done: (answer: FindAnswer) => void,
+    done: (response: FindResponse) => void,
     placedBy: number,
   ): void;
   /** Passes the whole operation to this node, which coordinates it: `kindred.v1.Operation` in, `OperationResult` out. */
   forward(
     operation: Uint8Array,
     timeoutMs: number,
-    done: (answer: ForwardAnswer) => void,
+    done: (response: ForwardResponse) => void,
     placedBy: number,
   ): void;
 }
@@ -117,7 +117,7 @@ export interface ReplicaClient {
 export function recordOf({
   bytes,
   record,
-}: Extract<ReadAnswer, { readonly kind: 'record' }>): VersionedRecord | undefined {
+}: Extract<ReplicaReadResponse, { readonly kind: 'record' }>): VersionedRecord | undefined {
   if (record !== undefined || bytes === undefined) return record;
   return decodeRecord(bytes, crc32);
 }
@@ -176,7 +176,7 @@ export interface Placed {
   readonly homes: readonly NodeId[];
   /** The sets of nodes in which a level must be met. */
   readonly owners: readonly (readonly NodeId[])[];
-  readonly makers: readonly NodeId[];
+  readonly coordinatingReplicas: readonly NodeId[];
   readonly learners: readonly NodeId[];
   /** The number of the map by which the key was placed. */
   readonly layoutVersion: number;
@@ -198,8 +198,8 @@ export class PreferenceLists {
     const ownerClass = layout.ownerClassOf(bucket);
     if (ownerClass === undefined) throw new OperationError({ kind: 'bucket-unknown', bucket });
     const partition = partitionOf(tokenOf(hash64, recordKey), layout.partitions);
-    const { homes, groups, makers, learners } = layout.ownersOf(ownerClass, partition);
-    return { partition, homes, owners: groups, makers, learners, layoutVersion: layout.version };
+    const { homes: replicas, groups, coordinatingReplicas, learners } = layout.ownersOf(ownerClass, partition);
+    return { partition, homes: replicas, owners: groups, coordinatingReplicas, learners, layoutVersion: layout.version };
   }
 
   /** Whether there is such a bucket now. */
@@ -226,12 +226,12 @@ export class PreferenceLists {
   }
 
   /** The homes that are up: this node first, then the fastest. */
-  up(homes: readonly NodeId[]): readonly NodeId[] {
+  up(replicas: readonly NodeId[]): readonly NodeId[] {
     const { self, health } = this.#deps;
     const nodes: NodeId[] = [];
     const costs: number[] = [];
     // Sorted by insertion, because there are few, and every read at a quorum comes through here.
-    for (const node of homes) {
+    for (const node of replicas) {
       if (!health.isUp(node)) continue;
       const cost = node === self ? -1 : health.latencyMs(node);
       let at = nodes.length;
@@ -249,25 +249,25 @@ export class PreferenceLists {
    * The nodes that may stand in for unreachable homes: those that follow the homes in the placement and are up, without this one.
    * They are at most twice as many as the homes, because some may be unable to stand in.
    */
-  fallbacks({ partition, homes }: Placed, replication: number): readonly NodeId[] {
+  fallbacks({ partition, homes: replicas }: Placed, replication: number): readonly NodeId[] {
     const { self, health, layout } = this.#deps;
     const nodes: NodeId[] = [];
     for (const node of layout.placementFor(replication).preferenceList(partition)) {
-      if (nodes.length === 2 * homes.length) break;
-      if (node !== self && !homes.includes(node) && health.isUp(node)) nodes.push(node);
+      if (nodes.length === 2 * replicas.length) break;
+      if (node !== self && !replicas.includes(node) && health.isUp(node)) nodes.push(node);
     }
     return nodes;
   }
 
   /** The homes that are not up. */
-  down(homes: readonly NodeId[]): readonly NodeId[] {
-    return homes.filter((node) => !this.#deps.health.isUp(node));
+  down(replicas: readonly NodeId[]): readonly NodeId[] {
+    return replicas.filter((node) => !this.#deps.health.isUp(node));
   }
 
   /** The number of homes that are up. Writes go to all homes and do not need their order, which would cost more. */
-  countUp(homes: readonly NodeId[]): number {
+  countUp(replicas: readonly NodeId[]): number {
     let up = 0;
-    for (const node of homes) if (this.#deps.health.isUp(node)) up++;
+    for (const node of replicas) if (this.#deps.health.isUp(node)) up++;
     return up;
   }
 

@@ -7,7 +7,7 @@ import { type CallOutcome, replicaError } from '../peer-link/peer-calls.ts';
 import { EngineError } from '../storage/engine.ts';
 import { type LocalRecords, LocalReplica } from './local-replica.ts';
 import { PeerReplica } from './peer-replica.ts';
-import type { FindAnswer, MergeAnswer, ReadAnswer } from './replica-client.ts';
+import type { FindResponse, MergeResponse, ReplicaReadResponse } from './replica-client.ts';
 
 const key = Uint8Array.of(1);
 const repair = { origin: 'read-repair', sync: true } as const;
@@ -33,19 +33,19 @@ function localOf(records: Partial<LocalRecords>) {
 
 async function mergedBy(records: Partial<LocalRecords>) {
   const { env, replica, unexpected } = localOf(records);
-  const answers: MergeAnswer[] = [];
-  replica.merge(key, key, repair, 100, (answer) => answers.push(answer), 1);
+  const responses: MergeResponse[] = [];
+  replica.merge(key, key, repair, 100, (response) => responses.push(response), 1);
   await new Promise((resolve) => setImmediate(resolve));
   env.advance(200);
   await new Promise((resolve) => setImmediate(resolve));
-  return { answers, unexpected, timers: env.timersPending };
+  return { responses, unexpected, timers: env.timersPending };
 }
 
 test('what becomes of a merge at home is said once, and never as an unhandled rejection', async () => {
   const broken = new EngineError('io-error', 'broken');
   const bug = new Error('a bug');
   expect(await mergedBy({})).toEqual({
-    answers: [{ kind: 'merged', changed: true, synced: true }],
+    responses: [{ kind: 'merged', changed: true, synced: true }],
     unexpected: [],
     timers: 0,
   });
@@ -55,16 +55,16 @@ test('what becomes of a merge at home is said once, and never as an unhandled re
     [bug, 'storage-failed', [bug]],
   ] as const) {
     const merged = await mergedBy({ merge: () => Promise.reject(error) });
-    expect(merged).toEqual({ answers: [{ kind: 'failed', reason }], unexpected, timers: 0 });
+    expect(merged).toEqual({ responses: [{ kind: 'failed', reason }], unexpected, timers: 0 });
   }
-  expect((await mergedBy({ merge: () => Promise.resolve({ kind: 'damaged' }) })).answers).toEqual([
+  expect((await mergedBy({ merge: () => Promise.resolve({ kind: 'damaged' }) })).responses).toEqual([
     { kind: 'failed', reason: 'record-damaged' },
   ]);
 });
 
 test('a merge at home that hangs in the disk times out like a call to a peer', async () => {
   const merged = await mergedBy({ merge: () => new Promise(() => undefined) });
-  expect(merged).toEqual({ answers: [{ kind: 'failed', reason: 'timed-out' }], unexpected: [], timers: 0 });
+  expect(merged).toEqual({ responses: [{ kind: 'failed', reason: 'timed-out' }], unexpected: [], timers: 0 });
 });
 
 test('a hint at home is fenced as one from a peer, and nothing else is', () => {
@@ -76,12 +76,12 @@ test('a hint at home is fenced as one from a peer, and nothing else is', () => {
       return new Promise(() => undefined);
     },
   });
-  const answers: MergeAnswer[] = [];
+  const responses: MergeResponse[] = [];
   const merge = (options: Parameters<LocalReplica['merge']>[2]): void =>
-    replica.merge(key, key, options, 100, (answer) => answers.push(answer), 1);
+    replica.merge(key, key, options, 100, (response) => responses.push(response), 1);
   merge({ origin: 'hint', sync: true });
   merge({ origin: 'hint', sync: true, receiverMark: 4 });
-  expect(answers).toEqual([
+  expect(responses).toEqual([
     { kind: 'failed', reason: 'outdated' },
     { kind: 'failed', reason: 'outdated' },
   ]);
@@ -95,8 +95,8 @@ test('a hint at home is fenced as one from a peer, and nothing else is', () => {
 test('only what the others held after the damage was known may restore it', () => {
   const asked: boolean[] = [];
   const { replica } = localOf({
-    merge: (_key, _record, { restoreDamaged }) => {
-      asked.push(restoreDamaged);
+    merge: (_key, _record, { restoreCorrupt }) => {
+      asked.push(restoreCorrupt);
       return new Promise(() => undefined);
     },
   });
@@ -108,9 +108,9 @@ test('only what the others held after the damage was known may restore it', () =
 
 test('a damaged record at home does not say that it never saw a write', () => {
   const { replica } = localOf({ findWrite: () => ({ kind: 'damaged' }) });
-  const answers: FindAnswer[] = [];
-  replica.find(key, key, 100, (answer) => answers.push(answer), 1);
-  expect(answers).toEqual([{ kind: 'failed', reason: 'record-damaged' }]);
+  const responses: FindResponse[] = [];
+  replica.find(key, key, 100, (response) => responses.push(response), 1);
+  expect(responses).toEqual([{ kind: 'failed', reason: 'record-damaged' }]);
 });
 
 test.each([
@@ -121,14 +121,14 @@ test.each([
   const dot = { replica: replicaId(5), epoch: 1, counter: 1 };
   const { promise: stored, resolve, reject } = Promise.withResolvers<void>();
   const { env, replica } = localOf({ findWrite: () => ({ kind: 'found', dot, stored }) });
-  const answers: FindAnswer[] = [];
-  replica.find(key, key, 100, (answer) => answers.push(answer), 1);
-  expect(answers).toEqual([]);
+  const responses: FindResponse[] = [];
+  replica.find(key, key, 100, (response) => responses.push(response), 1);
+  expect(responses).toEqual([]);
   if (how === 'takes too long') env.advance(100);
   else if (how === 'fails') reject(new EngineError('io-error', 'broken'));
   resolve();
   await new Promise((settled) => setImmediate(settled));
-  expect(answers).toEqual([expected]);
+  expect(responses).toEqual([expected]);
 });
 
 /** What a peer's replica answers when its link ends the call so. */
@@ -136,20 +136,20 @@ function through(outcome: CallOutcome) {
   const replica = new PeerReplica(nodeId('b'), {
     call: (_body: unknown, _timeoutMs: number, callback: (outcome: CallOutcome) => void) => callback(outcome),
   });
-  const answers: { read?: ReadAnswer; digest?: ReadAnswer; find?: FindAnswer } = {};
-  const noteRead = (answer: ReadAnswer): void => {
-    answers.read = answer;
+  const responses: { read?: ReplicaReadResponse; digest?: ReplicaReadResponse; find?: FindResponse } = {};
+  const noteRead = (response: ReplicaReadResponse): void => {
+    responses.read = response;
   };
-  const noteDigest = (answer: ReadAnswer): void => {
-    answers.digest = answer;
+  const noteDigest = (response: ReplicaReadResponse): void => {
+    responses.digest = response;
   };
-  const noteFind = (answer: FindAnswer): void => {
-    answers.find = answer;
+  const noteFind = (response: FindResponse): void => {
+    responses.find = response;
   };
   replica.read(key, false, 100, noteRead, 1);
   replica.read(key, true, 100, noteDigest, 1);
   replica.find(key, key, 100, noteFind, 1);
-  return answers;
+  return responses;
 }
 
 for (const [what, outcome, reason] of [

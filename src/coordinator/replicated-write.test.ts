@@ -22,16 +22,16 @@ function slowDisk(cluster: CoordinatedCluster): PromiseWithResolvers<void> {
 test('the other homes are sent a write while the disk of the coordinating one takes it; it is answered after that', async () => {
   const cluster = new CoordinatedCluster('abc');
   const disk = slowDisk(cluster);
-  let answered = false;
+  let responded = false;
   const writing = cluster.write('quorum').finally(() => {
-    answered = true;
+    responded = true;
   });
   await expect.poll(() => cluster.of('c').calls).toEqual(['merge']);
   for (let ms = 0; ms < 10; ms++) {
     await new Promise((resolve) => setImmediate(resolve));
     cluster.env.advance(1);
   }
-  expect([cluster.of('b').calls, answered]).toEqual([['merge'], false]);
+  expect([cluster.of('b').calls, responded]).toEqual([['merge'], false]);
   disk.resolve();
   expect(await cluster.end(writing)).toMatchObject({ kind: 'written', report: { acked: 3, synced: 3 } });
 });

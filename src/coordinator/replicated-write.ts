@@ -10,7 +10,7 @@
 import { siblingsOf, versionsBeside } from '../core/causality/record.ts';
 import { OperationError, type ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import { unmetLevel } from '../core/coordinator/unmet-level.ts';
-import { type StandIn, WriteCore } from '../core/coordinator/write-core.ts';
+import { type FallbackNode, WriteCore } from '../core/coordinator/write-core.ts';
 import {
   type CoordinatedWrite,
   failureOfWrite,
@@ -27,7 +27,7 @@ import type { CoordinatingReplica } from './coordinating-replica.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { CoordinatorObserver } from './read-coordinator.ts';
 import type { ReadRepair, RepairOutcome } from './read-repair.ts';
-import type { MergeAnswer, PreferenceLists, ReplicaClient } from './replica-client.ts';
+import type { MergeResponse, PreferenceLists, ReplicaClient } from './replica-client.ts';
 import type { MisplacedWrite, WritePlan } from './write-plan.ts';
 
 /** Hints for homes that miss a write. */
@@ -120,7 +120,7 @@ export class ReplicatedWrite {
   readonly #deps: ReplicatedWriteDependencies;
   readonly #operation: WriteOperation;
   readonly #sync: boolean;
-  readonly #answer: PromiseWithResolvers<WriteResult | MisplacedWrite> = Promise.withResolvers();
+  readonly #response: PromiseWithResolvers<WriteResult | MisplacedWrite> = Promise.withResolvers();
   #plan: WritePlan;
   #state: State = 'waiting';
   /** The homes that serve by a newer map, while this node waits for that map. */
@@ -129,10 +129,10 @@ export class ReplicatedWrite {
   #made: MadeVersion | undefined;
   /** Set once the other homes are sent the version. */
   #sent: SentVersion | undefined;
-  /** The result of `damageOf` when this node had stored the version. */
-  #damage = 0;
+  /** The result of `corruptionOf` when this node had stored the version. */
+  #corruption = 0;
   /** Homes that reported a damaged record before this node had stored its own. */
-  #damagedEarly: NodeId[] | undefined;
+  #corruptEarly: NodeId[] | undefined;
   /** Homes for which another node keeps the record, or was asked to. */
   #stoodInFor: Set<NodeId> | undefined;
   /** Homes for which a hint was left. */
@@ -153,7 +153,7 @@ export class ReplicatedWrite {
     } catch (error) {
       this.#fail(error);
     }
-    return this.#answer.promise;
+    return this.#response.promise;
   }
 
   /**
@@ -189,7 +189,7 @@ export class ReplicatedWrite {
       hasAsked: repaired !== undefined,
       hasQuorum: repaired?.hasQuorum === true,
       attempt: repaired?.attempt,
-      forgetDamaged: repaired?.isLost === true,
+      forgetCorrupt: repaired?.isLost === true,
     };
     const { outcome, stored } = replica.coordinate(key, intent, options);
     if (outcome.kind === 'written') {
@@ -207,7 +207,7 @@ export class ReplicatedWrite {
     const made =
       repaired === undefined && (outcome.kind === 'damaged' || isBehind)
         ? this.#catchUp(isBehind)
-        : this.#refuse(outcome, stored);
+        : this.#reject(outcome, stored);
     made.catch((error) => this.#fail(error));
   }
 
@@ -223,7 +223,7 @@ export class ReplicatedWrite {
   }
 
   /** Rejects with the refusal for the caller, once the state that it reports is on the disk. */
-  async #refuse(
+  async #reject(
     outcome: Exclude<CoordinatedWrite, WrittenVersion>,
     stored: Promise<void> | undefined,
   ): Promise<never> {
@@ -232,7 +232,7 @@ export class ReplicatedWrite {
   }
 
   /** This node's disk has stored the version, or has failed. */
-  diskAnswered(error: unknown): void {
+  diskResponded(error: unknown): void {
     try {
       if (error !== undefined) this.#fail(error);
       else this.#stored(this.#made as MadeVersion);
@@ -243,17 +243,17 @@ export class ReplicatedWrite {
 
   #end(result: WriteResult | MisplacedWrite): void {
     this.#deps.deadlines.delete(this);
-    this.#answer.resolve(result);
+    this.#response.resolve(result);
   }
 
   #fail(error: unknown): void {
     this.#deps.deadlines.delete(this);
     if (!(error instanceof EngineError)) {
-      this.#answer.reject(error);
+      this.#response.reject(error);
       return;
     }
     const unstored = { kind: 'storage-failed', begun: this.#made !== undefined, error } as const;
-    this.#answer.reject(new OperationError(failureOfWrite(unstored, this.#operation.bucket)));
+    this.#response.reject(new OperationError(failureOfWrite(unstored, this.#operation.bucket)));
   }
 
   /**
@@ -264,23 +264,23 @@ export class ReplicatedWrite {
     const { self, clientOf, lists } = this.#deps;
     const { recordKey, durability } = this.#operation;
     const { placed, groups, fallbacks } = this.#plan;
-    const { homes, learners, layoutVersion } = placed;
+    const { homes: replicas, learners, layoutVersion } = placed;
     const syncedOnly = durability === 'sync-quorum';
-    const down = fallbacks.length === 0 ? fallbacks : lists.down(homes);
-    const core = new WriteCore({ homes, groups, syncedOnly, fallbacks, down });
+    const down = fallbacks.length === 0 ? fallbacks : lists.down(replicas);
+    const core = new WriteCore({ homes: replicas, groups, syncedOnly, fallbacks, down });
     const timeoutMs = Math.max(deliveryMsMin, this.#remainingMs());
     this.#sent = { core, timeoutMs };
     // A node that no longer owns the key drops what it has synced.
-    const sync = syncedOnly || (this.#sync && !homes.includes(self));
+    const sync = syncedOnly || (this.#sync && !replicas.includes(self));
     const merge = { origin: 'write', sync } as const;
-    for (const node of homes) {
+    for (const node of replicas) {
       if (node === self) continue;
       clientOf(node).merge(
         recordKey,
         bytes,
         merge,
         timeoutMs,
-        (answer) => this.#answered(core, node, answer),
+        (response) => this.#responded(core, node, response),
         layoutVersion,
       );
     }
@@ -291,36 +291,36 @@ export class ReplicatedWrite {
     return core;
   }
 
-  #answered(core: WriteCore, home: NodeId, answer: MergeAnswer): void {
-    if (answer.kind === 'merged') {
-      core.acknowledged(home, answer.synced);
+  #responded(core: WriteCore, replica: NodeId, response: MergeResponse): void {
+    if (response.kind === 'merged') {
+      core.acknowledged(replica, response.synced);
       this.#decide(core);
       return;
     }
-    const { reason } = answer;
+    const { reason } = response;
     if (reason === 'wrong-layout') {
-      this.#misplaced(core, home);
+      this.#misplaced(core, replica);
       return;
     }
     const canBeHinted = hintable.has(reason);
-    core.failed(home, reason, canBeHinted);
-    if (reason === 'record-damaged') this.#damaged(home);
+    core.failed(replica, reason, canBeHinted);
+    if (reason === 'record-damaged') this.#corrupt(replica);
     this.#decide(core);
-    if (canBeHinted) this.#missed(home);
+    if (canBeHinted) this.#missed(replica);
   }
 
   /** A home serves by a newer map. Answers given under two maps must not be counted together. */
-  #misplaced(core: WriteCore, home: NodeId): void {
+  #misplaced(core: WriteCore, replica: NodeId): void {
     if (this.#state === 'decided' || this.#state === 'overdue') {
-      this.#missed(home);
+      this.#missed(replica);
       return;
     }
     if (core !== this.#sent?.core) return;
     if (this.#ahead !== undefined) {
-      this.#ahead.push(home);
+      this.#ahead.push(replica);
       return;
     }
-    const ahead = [home];
+    const ahead = [replica];
     this.#ahead = ahead;
     const { lists } = this.#deps;
     lists
@@ -330,7 +330,7 @@ export class ReplicatedWrite {
         if (isPlaceable) this.#sendAnew();
         else for (const each of ahead) this.#missed(each);
       })
-      .catch(this.#answer.reject);
+      .catch(this.#response.reject);
   }
 
   /** The version exists, so it goes to its homes under the new map, even if the caller has given up. */
@@ -350,11 +350,11 @@ export class ReplicatedWrite {
   #stored(version: MadeVersion): void {
     const { replica, repairs, self } = this.#deps;
     const { bucket, recordKey } = this.#operation;
-    this.#damage = replica.damageOf(recordKey);
+    this.#corruption = replica.corruptionOf(recordKey);
     // A replayed version is sent again only now, because the first attempt may not have been stored.
     const core = this.#sent?.core ?? this.#send(version);
     this.#state = 'counting';
-    for (const _ of this.#damagedEarly ?? []) repairs.later(bucket, recordKey);
+    for (const _ of this.#corruptEarly ?? []) repairs.later(bucket, recordKey);
     core.acknowledged(self, this.#sync);
     this.#decide(core);
   }
@@ -368,7 +368,7 @@ export class ReplicatedWrite {
     }
     const outcome = this.#state === 'waiting' ? 'not-applied' : 'unknown';
     this.#state = 'overdue';
-    this.#answer.reject(new OperationError({ kind: 'expired', outcome }));
+    this.#response.reject(new OperationError({ kind: 'expired', outcome }));
   }
 
   #decide(core: WriteCore): void {
@@ -376,14 +376,14 @@ export class ReplicatedWrite {
     const step = core.step();
     if (step.kind === 'wait') {
       // Each answer may arrive at once and decide the write.
-      for (const standIn of core.standIns()) this.#askToStandIn(core, standIn);
+      for (const fallbackNode of core.fallbackNodes()) this.#sendToFallback(core, fallbackNode);
       return;
     }
     if (this.#state !== 'counting') return;
     this.#state = 'decided';
     this.#deps.deadlines.delete(this);
     if (step.kind === 'done') this.#succeed(core);
-    else this.#answer.reject(writeFailure(core, this.#plan.alive));
+    else this.#response.reject(writeFailure(core, this.#plan.alive));
   }
 
   #succeed({ acked, synced, hinted }: WriteCore): void {
@@ -399,8 +399,8 @@ export class ReplicatedWrite {
       state,
       report: { achieved: strength, acked, hinted, synced, replayed, coordinator: self, layoutVersion },
     };
-    if (replica.damageOf(recordKey) === this.#damage) this.#answer.resolve(result);
-    else this.#storeAgain(bytes).then(() => this.#answer.resolve(result), this.#answer.reject);
+    if (replica.corruptionOf(recordKey) === this.#corruption) this.#response.resolve(result);
+    else this.#storeAgain(bytes).then(() => this.#response.resolve(result), this.#response.reject);
   }
 
   /**
@@ -413,15 +413,15 @@ export class ReplicatedWrite {
     const merge = { origin: 'write', sync: this.#sync } as const;
     for (let tries = 0; tries < storeAgainTries; tries++) {
       const { placed } = this.#deps.planAnew(this.#operation);
-      const damage = replica.damageOf(recordKey);
-      const answer = await new Promise<MergeAnswer>((resolve) =>
+      const corruption = replica.corruptionOf(recordKey);
+      const response = await new Promise<MergeResponse>((resolve) =>
         clientOf(self).merge(recordKey, bytes, merge, this.#remainingMs(), resolve, placed.layoutVersion),
       );
-      if (answer.kind === 'merged') {
-        if (replica.damageOf(recordKey) === damage) return;
+      if (response.kind === 'merged') {
+        if (replica.corruptionOf(recordKey) === corruption) return;
         continue;
       }
-      if (answer.reason !== 'record-damaged') break;
+      if (response.reason !== 'record-damaged') break;
       const { restorable } = await repairs.now(bucket, recordKey, deadlineMs);
       // Too few replicas answer, or they answer too late. More attempts would only keep the client waiting.
       if (!restorable || env.clock.monotonicMs() >= deadlineMs) break;
@@ -431,7 +431,7 @@ export class ReplicatedWrite {
     throw new OperationError({ kind: 'storage-failed', outcome: 'unknown', problem });
   }
 
-  #askToStandIn(core: WriteCore, { fallback, target }: StandIn): void {
+  #sendToFallback(core: WriteCore, { fallback, target }: FallbackNode): void {
     const { clientOf, hints } = this.#deps;
     const { bytes } = this.#made as MadeVersion;
     const { timeoutMs } = this.#sent as SentVersion;
@@ -439,15 +439,15 @@ export class ReplicatedWrite {
     this.#stoodInFor.add(target);
     const { recordKey } = this.#operation;
     const mark = hints.markOf(target);
-    clientOf(fallback).keepHint(target, recordKey, bytes, mark, timeoutMs, (answer) => {
-      if (answer.kind === 'stored') core.stoodIn(fallback);
+    clientOf(fallback).keepHint(target, recordKey, bytes, mark, timeoutMs, (response) => {
+      if (response.kind === 'stored') core.stoodIn(fallback);
       else {
-        core.standInFailed(fallback, answer.kind === 'full' ? 'overloaded' : answer.reason);
+        core.fallbackFailed(fallback, response.kind === 'full' ? 'overloaded' : response.reason);
         this.#stoodInFor?.delete(target);
       }
       this.#decide(core);
       // This is done even if the home itself has failed by now. A hint for a home that took the record changes nothing there.
-      if (answer.kind !== 'stored') this.#missed(target);
+      if (response.kind !== 'stored') this.#missed(target);
     });
   }
 
@@ -455,24 +455,24 @@ export class ReplicatedWrite {
    * A home's record is damaged, so the home takes only repairs. A repair reads what the disks hold, so it must begin after this
    * node has stored the write.
    */
-  #damaged(home: NodeId): void {
+  #corrupt(replica: NodeId): void {
     const { bucket, recordKey } = this.#operation;
     if (this.#state === 'counting' || this.#state === 'decided') {
       this.#deps.repairs.later(bucket, recordKey);
       return;
     }
-    this.#damagedEarly ??= [];
-    this.#damagedEarly.push(home);
+    this.#corruptEarly ??= [];
+    this.#corruptEarly.push(replica);
   }
 
   /** Leaves one hint for a home that has missed the write, or may have, unless another node keeps one or was asked to. */
-  #missed(home: NodeId): void {
-    if (this.#stoodInFor?.has(home) === true || this.#left?.has(home) === true) return;
+  #missed(replica: NodeId): void {
+    if (this.#stoodInFor?.has(replica) === true || this.#left?.has(replica) === true) return;
     this.#left ??= new Set();
-    this.#left.add(home);
+    this.#left.add(replica);
     const { bytes } = this.#made as MadeVersion;
     const { recordKey, bucket } = this.#operation;
-    this.#deps.hints.missed(home, { recordKey, bucket }, bytes, this.#sync);
+    this.#deps.hints.missed(replica, { recordKey, bucket }, bytes, this.#sync);
   }
 
   #remainingMs(): number {

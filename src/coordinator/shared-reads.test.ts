@@ -12,9 +12,9 @@ class Reads {
   readonly #reads = new SharedReads({
     env: this.env,
     read: () => {
-      const answer = Promise.withResolvers<ReadResult>();
-      this.running.push(answer);
-      return answer.promise;
+      const response = Promise.withResolvers<ReadResult>();
+      this.running.push(response);
+      return response.promise;
     },
     shared: (count) => this.counts.push(count),
   });

@@ -20,7 +20,7 @@ export interface SharedReadsDependencies {
 /** Reads that wait for the same answer. */
 interface WaitingReads {
   readonly operation: ReadOperation;
-  readonly answer: PromiseWithResolvers<ReadResult>;
+  readonly response: PromiseWithResolvers<ReadResult>;
   readonly timer: Timer;
   count: number;
 }
@@ -62,14 +62,14 @@ export class SharedReads {
     if (key.waiting === undefined) return this.#wait(key, operation);
     if (!areAlike(key.waiting.operation, operation)) return this.#begin(key, operation);
     key.waiting.count++;
-    return key.waiting.answer.promise;
+    return key.waiting.response.promise;
   }
 
   #wait(key: ReadKey, operation: ReadOperation): Promise<ReadResult> {
     const timer = this.#deps.env.timers.after(waitMsMax, () => this.#beginWaiting(key));
-    const answer = Promise.withResolvers<ReadResult>();
-    key.waiting = { operation, answer, timer, count: 1 };
-    return answer.promise;
+    const response = Promise.withResolvers<ReadResult>();
+    key.waiting = { operation, response, timer, count: 1 };
+    return response.promise;
   }
 
   #begin(key: ReadKey, operation: ReadOperation): Promise<ReadResult> {
@@ -90,7 +90,7 @@ export class SharedReads {
     key.waiting = undefined;
     waiting.timer.cancel();
     this.#deps.shared(waiting.count);
-    this.#begin(key, waiting.operation).then(waiting.answer.resolve, waiting.answer.reject);
+    this.#begin(key, waiting.operation).then(waiting.response.resolve, waiting.response.reject);
   }
 }
 

@@ -1,12 +1,12 @@
 /** Where a write goes and what it needs. The coordinator makes a new plan under each cluster map. */
 
-import type { AnswerGroup } from '../core/coordinator/consistency-level.ts';
+import type { ResponseGroup } from '../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Placed } from './replica-client.ts';
 
 export interface WritePlan {
   readonly placed: Placed;
-  readonly groups: readonly AnswerGroup[];
+  readonly groups: readonly ResponseGroup[];
   /** With sloppy hand-off: the nodes that may stand in for homes, best first. */
   readonly fallbacks: readonly NodeId[];
   /** How many nodes could take the write when it arrived. Used in errors. */

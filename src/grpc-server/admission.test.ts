@@ -55,11 +55,11 @@ test('those who wait for more than there is are asked again when all has left', 
 
 test('what an answer will weigh is the mean of the last ones', () => {
   const admission = new Admission({ env: new FakeEnv() }, { requestsInFlightMax: 10, bytesInFlightMax: 100 });
-  expect(admission.expectedAnswerBytes).toBe(0);
+  expect(admission.expectedResponseBytes).toBe(0);
   for (let i = 0; i < 200; i++) admission.answered(1000);
-  expect(admission.expectedAnswerBytes).toBeCloseTo(1000, 0);
+  expect(admission.expectedResponseBytes).toBeCloseTo(1000, 0);
   admission.answered(17_000);
-  expect(admission.expectedAnswerBytes).toBeCloseTo(2000, 0);
+  expect(admission.expectedResponseBytes).toBeCloseTo(2000, 0);
 });
 
 test('the rare refusal spares the one that is alone, or nobody would wake those who wait', () => {
@@ -83,7 +83,7 @@ test('what is reserved for answers of odd sizes leaves nothing behind', () => {
   const reserved: number[] = [];
   for (const bytes of [100, 33, 7, 19, 3]) {
     admission.answered(bytes);
-    reserved.push(10 + admission.expectedAnswerBytes);
+    reserved.push(10 + admission.expectedResponseBytes);
     expect(admission.enter(reserved.at(-1) as number)).toBe(true);
   }
   for (const bytes of reserved) admission.leave(bytes);

@@ -16,7 +16,7 @@ export interface AdmissionOptions {
 /** In addition, clients may send this part of `bytesInFlightMax` ahead of being read. */
 const uploadShare = 1 / 4;
 /** The expected size of the next answer is the mean of this many. */
-const answersRemembered = 16;
+const responsesRemembered = 16;
 
 /** Counts what is being worked on, and what waits to be taken. */
 export class Admission {
@@ -27,8 +27,8 @@ export class Admission {
   #requests = 0;
   #bytes = 0;
   /** The part of `#bytes` that belongs to answers not yet taken by clients. */
-  #answerBytes = 0;
-  #expectedAnswerBytes = 0;
+  #responseBytes = 0;
+  #expectedResponseBytes = 0;
   #full: () => void = () => {};
   #waiting: (() => void)[] = [];
   #idle: (() => void)[] = [];
@@ -81,32 +81,32 @@ export class Admission {
    * The probable size of the next read's answer: the mean of the last ones. A read is admitted with these bytes besides its own, because
    * nothing can stop its answer later.
    */
-  get expectedAnswerBytes(): number {
+  get expectedResponseBytes(): number {
     // A whole number, because adding and subtracting fractions leaves a rest, and the node would never count as idle again.
-    return Math.ceil(this.#expectedAnswerBytes);
+    return Math.ceil(this.#expectedResponseBytes);
   }
 
   /** Remembers the size of the answer to a read. */
   answered(bytes: number): void {
-    this.#expectedAnswerBytes += (bytes - this.#expectedAnswerBytes) / answersRemembered;
+    this.#expectedResponseBytes += (bytes - this.#expectedResponseBytes) / responsesRemembered;
   }
 
   /** Whether an answer of this size may wait for its client. A single answer always may. */
   hasRoomFor(bytes: number): boolean {
-    return this.#answerBytes === 0 || this.#bytes + bytes <= this.#options.bytesInFlightMax;
+    return this.#responseBytes === 0 || this.#bytes + bytes <= this.#options.bytesInFlightMax;
   }
 
   /** Counts a new answer. Every `hold` is followed by one `release` with the same bytes. */
   hold(bytes: number): void {
     this.#bytes += bytes;
-    this.#answerBytes += bytes;
+    this.#responseBytes += bytes;
   }
 
   /** The client has taken the answer, or is gone. */
   release(bytes: number): void {
-    assert(this.#answerBytes >= bytes, 'an answer is released once');
+    assert(this.#responseBytes >= bytes, 'an answer is released once');
     this.#bytes -= bytes;
-    this.#answerBytes -= bytes;
+    this.#responseBytes -= bytes;
     this.#wake();
   }
 

@@ -33,7 +33,7 @@ const retryAfterMs = 75;
 /** Calls that have waited too long get one of this many retry times. */
 const lateSteps = 16;
 
-interface LateRefusal {
+interface LateRejection {
   readonly item: ItemStatus;
   readonly status: StatusObject;
 }
@@ -42,7 +42,7 @@ export class CallFailures {
   readonly #dependencies: CallFailuresDependencies;
   readonly #queueMsMax: number;
   /** Refusals for calls that have waited too long, by retry time. */
-  readonly #late: ReadonlyMap<Attempt, LateRefusal[]> = new Map<Attempt, LateRefusal[]>([
+  readonly #late: ReadonlyMap<Attempt, LateRejection[]> = new Map<Attempt, LateRejection[]>([
     [readAttempt, []],
     [writeAttempt, []],
     [writeWithIdAttempt, []],
@@ -71,7 +71,7 @@ export class CallFailures {
   }
 
   /** The status of a call whose request is not read. `method`: `undefined` if the server has no method at this path. */
-  refuseUnread(
+  rejectUnread(
     method: Method | undefined,
     { isRetry, followsOthers, code, details }: UnreadRequest,
   ): StatusObject {
@@ -85,7 +85,7 @@ export class CallFailures {
    * The status of a call on a connection that may not call anything. `method`: `undefined` if the server has no method at this
    * path.
    */
-  refuseCaller(method: Method | undefined, problem: string, isRetry: boolean): StatusObject {
+  rejectCaller(method: Method | undefined, problem: string, isRetry: boolean): StatusObject {
     const attempt = method?.writes === false ? readAttempt : writeAttempt;
     const item = itemStatusOf({ kind: 'unauthenticated', problem }, { ...attempt, isRetry });
     if (method !== undefined) this.#count(method, item);
@@ -103,7 +103,7 @@ export class CallFailures {
    * The status of a call that has waited too long. An overloaded node sends many more of these than answers, and their cost
    * reduces the answers. So refusals with the same retry time share one object, which is encoded once (`UnaryCall.fail`).
    */
-  refuseLate(method: Method, call: IncomingCall, request: Buffer): StatusObject {
+  rejectLate(method: Method, call: IncomingCall, request: Buffer): StatusObject {
     const attempt = attemptOf(method, call, request);
     const shared = this.#late.get(attempt);
     const step = Math.floor(this.#dependencies.env.random.fraction() * lateSteps);

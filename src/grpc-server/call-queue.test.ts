@@ -69,7 +69,7 @@ function call(
     isRetry: () => false,
     deadlineEpochMs: () => deadlineEpochMs,
     onceOver: () => {},
-    answer: () => {
+    response: () => {
       ended.code = 0;
     },
     fail: (status: StatusObject) => {
@@ -85,7 +85,7 @@ function tick(ms: number): void {
   const due = ends;
   ends = [];
   for (const run of due) run();
-  env.standStill(ms);
+  env.stall(ms);
 }
 
 test('the connections take turns: one that asks for much does not keep another waiting', () => {
@@ -105,11 +105,11 @@ test('a standing queue turns down what has waited too long; a burst it works off
     tick(10);
   }
   for (let i = 0; i < 100; i++) tick(10);
-  const refused = calls.flatMap(({ code }, index) => (code === 8 ? [index] : []));
-  expect(refused.length).toBeGreaterThan(1_000);
+  const rejected = calls.flatMap(({ code }, index) => (code === 8 ? [index] : []));
+  expect(rejected.length).toBeGreaterThan(1_000);
   // Nothing within the first 100 ms is.
-  expect(Math.min(...refused)).toBeGreaterThan(60 * 5);
-  expect(begun.length + refused.length).toBe(calls.length);
+  expect(Math.min(...rejected)).toBeGreaterThan(60 * 5);
+  expect(begun.length + rejected.length).toBe(calls.length);
   // It goes on doing as much as it can.
   expect(begun.length).toBeGreaterThan(32 * 100);
   // And once it has worked it off, it is as before.
@@ -121,10 +121,10 @@ test('a standing queue turns down what has waited too long; a burst it works off
 
 test('a node that stood still takes nothing that waited meanwhile for overload', () => {
   const alone = call('alone', {});
-  env.standStill(300);
+  env.stall(300);
   tick(0);
   const calls = Array.from({ length: 100 }, (_, i) => call(`of many ${i}`, {}));
-  env.standStill(130);
+  env.stall(130);
   for (let i = 0; i < 4; i++) tick(10);
   expect([alone, ...calls].filter(({ code }) => code === 8)).toEqual([]);
   expect(begun).toHaveLength(101);

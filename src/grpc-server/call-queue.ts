@@ -22,7 +22,7 @@ export interface QueuedCall {
   readonly arrivedMs: number;
   begin(): void;
   /** Refuses the call because it has waited too long. Calls without this method are always served. */
-  refuseLate?(): void;
+  rejectLate?(): void;
 }
 
 /** The calls that begin in one tick. Their reads are done by its end, so the limits are checked once for this many calls. */
@@ -31,7 +31,7 @@ const callsPerTick = 32;
  * The calls that are refused in one tick: all that have waited too long or almost. As many must go in a tick as arrive in one.
  * With a smaller number, ticks would be spent on refusals alone, and nothing would be served any more.
  */
-const refusalsPerTick = 1_024;
+const rejectionsPerTick = 1_024;
 /** If the queue was empty within this time, it is not overloaded. There was a burst, or a garbage collection. */
 const burstMs = 100;
 /** Fewer calls begin if their answers would be larger than this together, but never fewer than `callsPerTickMin`. */
@@ -40,7 +40,7 @@ const callsPerTickMin = 4;
 
 export class CallQueue {
   readonly #env: Env;
-  readonly #admission: Pick<Admission, 'expectedAnswerBytes'>;
+  readonly #admission: Pick<Admission, 'expectedResponseBytes'>;
   readonly #delay: ControlledDelay;
   /** Calls of services that must always answer. They come first and are never refused. */
   #urgent: QueuedCall[] = [];
@@ -48,7 +48,7 @@ export class CallQueue {
   #isScheduled = false;
 
   constructor(
-    { env, admission }: { readonly env: Env; readonly admission: Pick<Admission, 'expectedAnswerBytes'> },
+    { env, admission }: { readonly env: Env; readonly admission: Pick<Admission, 'expectedResponseBytes'> },
     { queueMsMax }: CallQueueOptions,
   ) {
     this.#env = env;
@@ -78,17 +78,17 @@ export class CallQueue {
     for (const call of urgent) call.begin();
     const { clock } = this.#env;
     const nowMs = clock.monotonicMs();
-    const fitting = Math.floor(bytesPerTick / Math.max(1, this.#admission.expectedAnswerBytes));
+    const fitting = Math.floor(bytesPerTick / Math.max(1, this.#admission.expectedResponseBytes));
     const callsMax = Math.min(callsPerTick, Math.max(callsPerTickMin, fitting));
-    let refused = 0;
-    for (let begun = 0; begun < callsMax && refused < refusalsPerTick; ) {
+    let rejected = 0;
+    for (let begun = 0; begun < callsMax && rejected < rejectionsPerTick; ) {
       // Everything that waits fits into this tick, so this is no overload.
       const isAlmostEmpty = begun + this.#waiting.size <= callsMax;
       const call = this.#waiting.take();
       if (call === undefined) break;
-      if (!isAlmostEmpty && call.refuseLate !== undefined && this.#delay.isTooLate(call.arrivedMs, nowMs)) {
-        call.refuseLate();
-        refused++;
+      if (!isAlmostEmpty && call.rejectLate !== undefined && this.#delay.isTooLate(call.arrivedMs, nowMs)) {
+        call.rejectLate();
+        rejected++;
       } else {
         call.begin();
         begun++;

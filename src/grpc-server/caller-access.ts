@@ -43,7 +43,7 @@ export function addressAt(connection: object): string | undefined {
 }
 
 /** Why the caller may not make this request. `reported`: see `CallerRights.refusal`. */
-export function refusalOf<Request>(
+export function rejectionOf<Request>(
   permission: Permission<Request>,
   request: Request,
   rights: CallerRights | undefined,
@@ -52,6 +52,6 @@ export function refusalOf<Request>(
   if (rights === undefined || typeof permission === 'string') return undefined;
   const { verb, also } = permission;
   const target = permission.on(request);
-  const refusal = rights.refusal(verb, target, reported);
-  return refusal === undefined && also !== undefined ? rights.refusal(also, target, reported) : refusal;
+  const rejection = rights.refusal(verb, target, reported);
+  return rejection === undefined && also !== undefined ? rights.refusal(also, target, reported) : rejection;
 }

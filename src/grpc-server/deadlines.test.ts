@@ -39,7 +39,7 @@ async function stillWorks(): Promise<void> {
 }
 
 /** Makes reads wait until their deadline and then fail, as the coordinator does. */
-function answerAtTheDeadline(): number[] {
+function responseAtTheDeadline(): number[] {
   const waits: number[] = [];
   const { timers, clock } = systemEnv();
   port.coordination.before = (operation) =>
@@ -61,7 +61,7 @@ function answerAtTheDeadline(): number[] {
 
 test('the server gives up before the client does, so that the detail arrives', async () => {
   await start();
-  answerAtTheDeadline();
+  responseAtTheDeadline();
   const failure = await failureOf((options) =>
     clients.keyValue.put({ key, value }, { ...options, metadata: Metadata({ 'grpc-timeout': '300m' }) }),
   );
@@ -73,7 +73,7 @@ test('the server gives up before the client does, so that the detail arrives', a
 
 test('calls without a deadline get one, and long ones are cut', async () => {
   await start({ requestMs: 300, requestMsMax: 600 });
-  const waits = answerAtTheDeadline();
+  const waits = responseAtTheDeadline();
   const failure = await failureOf((options) => clients.keyValue.get({ key }, options));
   expect(failure).toMatchObject({ code: 4, detail: { reason: 2 } });
   const long = await rawCall(port.address, { 'grpc-timeout': '100S' }, grpcMessage(getRequest));
@@ -88,8 +88,8 @@ test.each(['', 'abc', '-1S', '99999999999S', '1', '1 S', '2147484S', '9999999M',
   'a strange grpc-timeout (%s) has a defined answer',
   async (timeout) => {
     await start();
-    const answer = await rawCall(port.address, { 'grpc-timeout': timeout }, grpcMessage(getRequest));
-    expect(['0', '4', '13']).toContain(answer.grpcStatus);
+    const response = await rawCall(port.address, { 'grpc-timeout': timeout }, grpcMessage(getRequest));
+    expect(['0', '4', '13']).toContain(response.grpcStatus);
     await stillWorks();
   },
 );
@@ -101,12 +101,12 @@ test('a stream of answers that meets its deadline ends with a status, and not in
   const headers = { ':path': '/kindred.v1.KeyValueService/BatchGet' };
   for (const timeout of ['1n', '1m', '3m', '5m', '8m', '12m', '20m']) {
     for (let round = 0; round < 5; round++) {
-      const answer = await rawCall(
+      const response = await rawCall(
         port.address,
         { ...headers, 'grpc-timeout': timeout },
         grpcMessage(message),
       );
-      expect(['0', '4'], timeout).toContain(answer.grpcStatus);
+      expect(['0', '4'], timeout).toContain(response.grpcStatus);
     }
   }
 });
@@ -116,12 +116,12 @@ test('a stream whose next message is malformed ends with a status, and not in si
   const ask = grpcMessage(Buffer.from([58, 0]));
   for (let round = 0; round < 20; round++) {
     const requests = Array.from({ length: round }, () => ask);
-    const answer = await rawCall(
+    const response = await rawCall(
       port.address,
       { ':path': '/grpc.reflection.v1.ServerReflection/ServerReflectionInfo' },
       Buffer.concat([...requests, grpcMessage(Buffer.alloc(0), 0, 0xffffffff)]),
     );
-    expect(answer.grpcStatus).toBe('8');
+    expect(response.grpcStatus).toBe('8');
   }
 });
 

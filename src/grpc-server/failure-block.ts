@@ -4,7 +4,7 @@ import type { StatusObject } from '@grpc/grpc-js';
 import { encodeFields, type Field } from '../http2/hpack-encoder.ts';
 
 /** The fields at the beginning of every answer. */
-export const answerFields: readonly Field[] = [
+export const responseFields: readonly Field[] = [
   [':status', '200'],
   ['content-type', 'application/grpc+proto'],
   ['grpc-accept-encoding', 'identity,deflate,gzip'],
@@ -18,7 +18,7 @@ export function failureBlock(status: StatusObject): Buffer {
   let block = blocks.get(status);
   if (block === undefined) {
     block = encodeFields([
-      ...answerFields,
+      ...responseFields,
       ['grpc-status', String(status.code)],
       ['grpc-message', encodeURI(status.details)],
       ...fieldsOf(status),

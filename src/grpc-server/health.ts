@@ -39,7 +39,7 @@ export class Health {
       HealthDefinition,
       {
         check: ({ service: name }) => {
-          const known = this.#answer(name);
+          const known = this.#response(name);
           if (known !== serviceUnknown) return Promise.resolve({ status: known });
           const message = 'no service of that name on this server';
           return Promise.reject(new StatusError({ code: status.NOT_FOUND, message, detail: undefined }));
@@ -52,7 +52,7 @@ export class Health {
     );
   }
 
-  #answer(name: string): number {
+  #response(name: string): number {
     if (!this.#names.has(name)) return serviceUnknown;
     return this.#serving ? serving : notServing;
   }
@@ -67,7 +67,7 @@ export class Health {
       wake?.();
     });
     while (!call.cancelled && !this.#closed) {
-      const now = this.#answer(name);
+      const now = this.#response(name);
       if (now !== last) {
         last = now;
         await call.send({ status: now });

@@ -33,7 +33,7 @@ export interface IncomingUnaryCall extends IncomingCall {
   /** Calls back when the call is over, even if it ended well. There is only one listener. */
   onceOver(listener: () => void): void;
   /** Ends the call with OK and this message. */
-  answer(message: Buffer): void;
+  response(message: Buffer): void;
   /** Ends the call with this status and no message. */
   fail(status: StatusObject): void;
 }
@@ -54,13 +54,13 @@ export interface UnreadRequest {
 }
 
 /** The status to end the call with. */
-export type RefuseUnread = (request: UnreadRequest) => StatusObject;
+export type RejectUnread = (request: UnreadRequest) => StatusObject;
 
 /** Where everything that carries calls delivers them. */
 export interface CallRoutes {
   /** The handlers of unary calls by path. */
   readonly unary: ReadonlyMap<string, TakeUnaryCall>;
-  readonly refuseUnread: RefuseUnread;
+  readonly rejectUnread: RejectUnread;
 }
 
 /** The part of a call's HTTP/2 stream that is needed to give it up. */

@@ -63,8 +63,8 @@ test('headers up to the limit pass, larger ones are RESOURCE_EXHAUSTED with a de
   expect([8, 13, 14]).toContain(huge.code);
   const many: Record<string, string> = {};
   for (let i = 0; i < 400; i++) many[`x-${i}`] = 'y'.repeat(30);
-  const answer = await rawCall(port.address, many, grpcMessage(getRequest));
-  expect(answer.grpcStatus === '8' || answer.reset !== 0 || answer.httpStatus === 431).toBe(true);
+  const response = await rawCall(port.address, many, grpcMessage(getRequest));
+  expect(response.grpcStatus === '8' || response.reset !== 0 || response.httpStatus === 431).toBe(true);
   await stillWorks();
 });
 
@@ -88,8 +88,8 @@ test.each([
   ['a peer service', grpcMessage(getRequest), { ':path': '/kindred.peer.v1.PeerService/Data' }, ['12']],
 ] as const)('%s has a defined answer', async (_, body, headers, expected) => {
   await start();
-  const answer = await rawCall(port.address, headers, body);
-  expect(expected).toContain(answer.grpcStatus);
+  const response = await rawCall(port.address, headers, body);
+  expect(expected).toContain(response.grpcStatus);
   await stillWorks();
   expect(port.incidents).toEqual([]);
 });
@@ -131,8 +131,8 @@ describe.each(['own', 'node'] as const)('HTTP/2 by %s: a write that is not taken
   ] as const)('%s', async (_, method, body, headers, code, reason) => {
     await start({ http2, messageBytesMax: 100_000 });
     const path = { ':path': `${service}/${method}`, ...headers };
-    const answer = await rawCall(port.address, path, body);
-    expect(answer).toMatchObject({
+    const response = await rawCall(port.address, path, body);
+    expect(response).toMatchObject({
       grpcStatus: String(code),
       pushback: '-1',
       detail: { reason, writeOutcome: 1, safeToRetry: true },
@@ -146,8 +146,8 @@ describe.each(['own', 'node'] as const)('HTTP/2 by %s: a write that is not taken
 
   test('a read has no outcome', async () => {
     await start({ http2, messageBytesMax: 100_000 });
-    const answer = await rawCall(port.address, {}, grpcMessage(Buffer.alloc(100_001)));
-    expect(answer).toMatchObject({ grpcStatus: '8', detail: { reason: 10, writeOutcome: 0 } });
+    const response = await rawCall(port.address, {}, grpcMessage(Buffer.alloc(100_001)));
+    expect(response).toMatchObject({ grpcStatus: '8', detail: { reason: 10, writeOutcome: 0 } });
   });
 
   test('a pipeline whose second message is too large does not say that the first was not applied', async () => {

@@ -45,18 +45,18 @@ export function decodeRequest<Q>(method: Method, bytes: Uint8Array): Q | Failure
   }
 }
 
-let lastAnswer: unknown;
+let lastResponse: unknown;
 let lastEncoded: Buffer | undefined;
 
 /**
  * Remembers the last answer, because many readers of a hot key get the same one. Nobody may change the answer or its bytes
  * afterwards.
  */
-export function encodeAnswer(method: Method, answer: unknown): Buffer {
-  if (answer === lastAnswer && lastEncoded !== undefined) return lastEncoded;
-  const bytes = encodeMessage(method.responseType, answer);
+export function encodeResponse(method: Method, response: unknown): Buffer {
+  if (response === lastResponse && lastEncoded !== undefined) return lastEncoded;
+  const bytes = encodeMessage(method.responseType, response);
   lastEncoded = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  lastAnswer = answer;
+  lastResponse = response;
   return lastEncoded;
 }
 

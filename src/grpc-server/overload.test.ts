@@ -220,14 +220,14 @@ test('more than the node does: what has waited too long is refused at once, and 
   await start({ queueMsMax: 20, streamsPerConnectionMax: 1_000, requestMs: 60_000, requestMsMax: 60_000 });
   worksFor(5);
   const health = createClientFactory().create(HealthDefinition, clients.channel);
-  let refused = 0;
+  let rejected = 0;
   let served = 0;
   // Each of 400 clients asks again as soon as it is answered, so the queue gets no shorter.
   const calls = Array.from({ length: 400 }, async () => {
-    while (refused <= 100) {
+    while (rejected <= 100) {
       await failureOf((options) => clients.keyValue.put({ key, value }, options)).then(
         (failure) => {
-          refused++;
+          rejected++;
           expect(failure).toMatchObject({
             code: 8,
             detail: { reason: 13, writeOutcome: 1, safeToRetry: true },

@@ -13,19 +13,19 @@ import { status } from '@grpc/grpc-js';
 import { type DuplexCall, type Service, service } from './service.ts';
 
 /** What a client may ask. A kind that this server does not know is `unknown`. */
-type Question =
+type Query =
   | { readonly ask: 'file' | 'symbol' | 'extension' | 'extensions-of'; readonly name: string }
   | { readonly ask: 'services' | 'unknown'; readonly name: string };
 
 interface Request {
   readonly host: string;
-  readonly question: Question;
+  readonly query: Query;
   /** The request as it arrived, because the answer repeats it. */
   readonly bytes: Uint8Array;
 }
 
 // The field numbers of grpc.reflection.v1.ServerReflectionRequest. They are part of the protocol and may never change.
-const asks = new Map<number, Question['ask']>([
+const asks = new Map<number, Query['ask']>([
   [3, 'file'],
   [4, 'symbol'],
   [5, 'extension'],
@@ -38,7 +38,7 @@ const requestType = {
   decode(bytes: Uint8Array): Request {
     const reader = new BinaryReader(bytes);
     let host = '';
-    let question: Question = { ask: 'unknown', name: '' };
+    let query: Query = { ask: 'unknown', name: '' };
     while (reader.pos < reader.len) {
       const [field, wireType] = reader.tag();
       const ask = asks.get(field);
@@ -47,15 +47,15 @@ const requestType = {
       else if (ask === 'extension') {
         // The type and number of an extension. This server has none, so it does not matter which one is asked for.
         reader.skip(wireType, field);
-        question = { ask, name: '' };
-      } else if (ask !== undefined) question = { ask, name: reader.string() };
+        query = { ask, name: '' };
+      } else if (ask !== undefined) query = { ask, name: reader.string() };
     }
-    return { host, question, bytes };
+    return { host, query, bytes };
   },
 };
 
 const responseType = {
-  encode: (answer: BinaryWriter): BinaryWriter => answer,
+  encode: (response: BinaryWriter): BinaryWriter => response,
   decode: (): BinaryWriter => new BinaryWriter(),
 };
 
@@ -81,7 +81,7 @@ export function reflectionServices(
     const serverReflectionInfo = (call: DuplexCall<Request, BinaryWriter>): void =>
       call.listen({
         message(request) {
-          if (!call.send(answerTo(request, files, serviceNames))) call.pause();
+          if (!call.send(responseTo(request, files, serviceNames))) call.pause();
         },
         drained: () => call.resume(),
         halfClosed: () => call.end(),
@@ -97,38 +97,38 @@ export function reflectionServices(
   });
 }
 
-function answerTo(
-  { host, question, bytes }: Request,
+function responseTo(
+  { host, query, bytes }: Request,
   files: DescribedFiles,
   serviceNames: readonly string[],
 ): BinaryWriter {
-  const answer = new BinaryWriter();
-  answer.uint32(10).string(host);
-  answer.uint32(18).bytes(bytes);
-  switch (question.ask) {
+  const response = new BinaryWriter();
+  response.uint32(10).string(host);
+  response.uint32(18).bytes(bytes);
+  switch (query.ask) {
     case 'services': {
-      answer.uint32(50).fork();
-      for (const name of serviceNames) answer.uint32(10).fork().uint32(10).string(name).join();
-      return answer.join();
+      response.uint32(50).fork();
+      for (const name of serviceNames) response.uint32(10).fork().uint32(10).string(name).join();
+      return response.join();
     }
     case 'file':
     case 'symbol': {
-      const found = question.ask === 'file' ? files.byName(question.name) : files.bySymbol(question.name);
-      if (found === undefined) return failed(answer, status.NOT_FOUND, `no such ${question.ask} here`);
-      answer.uint32(34).fork();
-      for (const file of found) answer.uint32(10).bytes(file);
-      return answer.join();
+      const found = query.ask === 'file' ? files.byName(query.name) : files.bySymbol(query.name);
+      if (found === undefined) return failed(response, status.NOT_FOUND, `no such ${query.ask} here`);
+      response.uint32(34).fork();
+      for (const file of found) response.uint32(10).bytes(file);
+      return response.join();
     }
     case 'extension':
     case 'extensions-of':
-      return failed(answer, status.NOT_FOUND, 'this API has no extensions');
+      return failed(response, status.NOT_FOUND, 'this API has no extensions');
     case 'unknown':
-      return failed(answer, status.UNIMPLEMENTED, 'this server knows no such question');
+      return failed(response, status.UNIMPLEMENTED, 'this server knows no such question');
   }
 }
 
-function failed(answer: BinaryWriter, code: status, message: string): BinaryWriter {
-  return answer.uint32(58).fork().uint32(8).int32(code).uint32(18).string(message).join();
+function failed(response: BinaryWriter, code: status, message: string): BinaryWriter {
+  return response.uint32(58).fork().uint32(8).int32(code).uint32(18).string(message).join();
 }
 
 interface DescribedFile {

@@ -7,10 +7,10 @@ import { failureBlock } from './failure-block.ts';
 import { previousAttemptsHeader } from './incoming-call.ts';
 
 /** The status of a call to `path`. `isRetry`: the client's gRPC library sent it before, by itself. */
-export type RefuseCaller = (path: string, isRetry: boolean) => StatusObject;
+export type RejectCaller = (path: string, isRetry: boolean) => StatusObject;
 
-export function refusedCalls(refuse: RefuseCaller): ServeStream {
-  return (stream, head) => stream.respond(failureBlock(refuse(head.path, isRetry(head))), true);
+export function rejectedCalls(reject: RejectCaller): ServeStream {
+  return (stream, head) => stream.respond(failureBlock(reject(head.path, isRetry(head))), true);
 }
 
 function isRetry({ fields }: RequestHead): boolean {

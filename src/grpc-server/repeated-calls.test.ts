@@ -102,10 +102,10 @@ test('a repeated write is in doubt when its headers are too long, and not when i
     detail: { reason: 10, field: 'metadata', writeOutcome: 2, safeToRetry: true },
   });
   const headers = { ':path': '/kindred.v1.KeyValueService/Put', 'grpc-previous-rpc-attempts': '1' };
-  const answer = await rawCall(port.address, headers, grpcMessage(Buffer.from([0xff, 0xff, 0xff, 0xff])));
+  const response = await rawCall(port.address, headers, grpcMessage(Buffer.from([0xff, 0xff, 0xff, 0xff])));
   // No node can have read them, so the earlier attempts did nothing either.
-  expect(answer.grpcStatus).toBe('3');
-  expect(answer.message).toContain('does not parse');
+  expect(response.grpcStatus).toBe('3');
+  expect(response.message).toContain('does not parse');
 });
 
 test('a stream whose second message does not parse does not say that nothing of the first was applied', async () => {
@@ -116,8 +116,8 @@ test('a stream whose second message does not parse does not say that nothing of 
   const message = PipelineRequest.encode(PipelineRequest.fromPartial({ operations: [{ id: 1, op: put }] }));
   const malformed = grpcMessage(Buffer.from([0xff, 0xff, 0xff, 0xff]));
   const path = { ':path': '/kindred.v1.KeyValueService/Pipeline' };
-  const answer = await rawCall(port.address, path, Buffer.concat([grpcMessage(message.finish()), malformed]));
-  expect([answer.grpcStatus, answer.message]).toEqual([
+  const response = await rawCall(port.address, path, Buffer.concat([grpcMessage(message.finish()), malformed]));
+  expect([response.grpcStatus, response.message]).toEqual([
     '10',
     expect.stringContaining('may have been applied'),
   ]);
@@ -140,8 +140,8 @@ test.each(['own', 'node'] as const)(
       (await failureOf(call)).pushback;
     const large = { data: Buffer.alloc(200_000) };
     const long = Metadata({ 'x-pad': 'x'.repeat(9_000) });
-    const all = async (answers: AsyncIterable<unknown>): Promise<void> => {
-      for await (const _ of answers);
+    const all = async (responses: AsyncIterable<unknown>): Promise<void> => {
+      for await (const _ of responses);
     };
     const mutations = [{ op: { $case: 'put', value: { key, value: large } } as const }];
     expect({

@@ -7,7 +7,7 @@ import type {
   UntypedHandleCall,
 } from '@grpc/grpc-js';
 import type { Permission } from '../core/access/permission.ts';
-import { AnswerStreamHandler } from './handlers/server-stream-handler.ts';
+import { ServerStreamHandler } from './handlers/server-stream-handler.ts';
 import { whenVerified } from './caller-access.ts';
 import { DuplexHandler } from './handlers/duplex-handler.ts';
 import { GrpcJsUnaryCall } from './transports/grpc-js-call.ts';
@@ -44,7 +44,7 @@ export function routesOf(
       responseType: described.responseType,
     };
     const path = `/${definition.fullName}/${described.name}`;
-    const begin = (call: DuplexHandler | AnswerStreamHandler<unknown, unknown>): void =>
+    const begin = (call: DuplexHandler | ServerStreamHandler<unknown, unknown>): void =>
       whenVerified(parts.access, call, () => parts.queue.add(call, alwaysOn));
     if (described.requestStream) {
       const handle: handleBidiStreamingCall<Buffer, Buffer> = (call) =>
@@ -53,7 +53,7 @@ export function routesOf(
     }
     if (described.responseStream) {
       const handle: handleServerStreamingCall<Buffer, Buffer> = (call) =>
-        begin(new AnswerStreamHandler(parts, method, handler, call));
+        begin(new ServerStreamHandler(parts, method, handler, call));
       return { path, method, type: 'serverStream', handle: handle as UntypedHandleCall };
     }
     const take = unaryHandler(parts, method, handler);

@@ -40,8 +40,8 @@ async function stillWorks(): Promise<void> {
 
 // ---- both ways to speak HTTP/2 --------------------------------------------------------------
 
-function versionBytes(answer: GetResponse | undefined): number {
-  const content = answer?.versions[0]?.body;
+function versionBytes(response: GetResponse | undefined): number {
+  const content = response?.versions[0]?.body;
   return content?.$case === 'value' ? content.value.data.length : 0;
 }
 
@@ -188,9 +188,9 @@ test('services that are always on take short requests only', async () => {
   ]) {
     const name = Buffer.alloc(5000, 0x61);
     const request = Buffer.concat([Buffer.from([0x0a, 0x88, 0x27]), name]);
-    const answer = await rawCall(port.address, { ':path': path }, grpcMessage(request));
-    expect([path, answer.grpcStatus, answer.body.length]).toEqual([path, '3', 0]);
-    expect(answer.message).toContain('5,003 bytes');
+    const response = await rawCall(port.address, { ':path': path }, grpcMessage(request));
+    expect([path, response.grpcStatus, response.body.length]).toEqual([path, '3', 0]);
+    expect(response.message).toContain('5,003 bytes');
   }
 });
 
@@ -201,19 +201,19 @@ test.each(['v1', 'v1alpha'])(
     const path = `/grpc.reflection.${version}.ServerReflection/ServerReflectionInfo`;
     const ask = async (request: Uint8Array): Promise<string> =>
       (await rawCall(port.address, { ':path': path }, grpcMessage(request))).body;
-    const question = (field: number, name: string): Buffer =>
+    const query = (field: number, name: string): Buffer =>
       Buffer.concat([Buffer.from([field * 8 + 2, name.length]), Buffer.from(name)]);
-    const listed = await ask(question(7, ''));
+    const listed = await ask(query(7, ''));
     expect(listed).toContain('kindred.v1.KeyValueService');
     expect(listed).toContain('grpc.health.v1.Health');
     expect(listed).not.toContain('kindred.peer');
-    expect(await ask(question(4, 'grpc.health.v1.Health'))).toContain('grpc/health/v1/health.proto');
+    expect(await ask(query(4, 'grpc.health.v1.Health'))).toContain('grpc/health/v1/health.proto');
     for (const symbol of [
       'kindred.v1.KeyValueService',
       'kindred.v1.KeyValueService.Get',
       'kindred.v1.GetResponse.State',
     ]) {
-      const found = await ask(question(4, symbol));
+      const found = await ask(query(4, symbol));
       // The file and what it imports.
       for (const file of [
         'kindred/v1/kv.proto',
@@ -223,14 +223,14 @@ test.each(['v1', 'v1alpha'])(
         expect(found).toContain(file);
       }
     }
-    expect(await ask(question(3, 'kindred/v1/bucket.proto'))).toContain('BucketService');
-    expect(await ask(question(4, 'kindred.peer.v1.PeerService'))).toContain('no such symbol');
+    expect(await ask(query(3, 'kindred/v1/bucket.proto'))).toContain('BucketService');
+    expect(await ask(query(4, 'kindred.peer.v1.PeerService'))).toContain('no such symbol');
     expect(await ask(Buffer.from([5 * 8 + 2, 0]))).toContain('no extensions');
     expect(await ask(Buffer.alloc(0))).toContain('no such question');
     // google-protobuf loops for ever over the first of these.
     for (const endless of [[0x0b], [0x0b, 0x08, 0x01], Array(10_000).fill(0x0b), [0x0c]]) {
-      const answer = await rawCall(port.address, { ':path': path }, grpcMessage(Buffer.from(endless)));
-      expect(answer.grpcStatus).toBe('3');
+      const response = await rawCall(port.address, { ':path': path }, grpcMessage(Buffer.from(endless)));
+      expect(response.grpcStatus).toBe('3');
     }
     await stillWorks();
   },

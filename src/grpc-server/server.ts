@@ -16,7 +16,7 @@ import type { Method } from './method.ts';
 import { type NodeHttp2Dependencies, serveNodeHttp2 } from './transports/node-http2.ts';
 import { keepaliveMs, keepaliveTimeoutMs, OwnConnections } from './transports/own-connections.ts';
 import { reflectionServices } from './reflection.ts';
-import { refusedCalls } from './rejected-caller.ts';
+import { rejectedCalls } from './rejected-caller.ts';
 import { routesOf } from './routes.ts';
 import type { Service } from './service.ts';
 import { unaryCalls } from './handlers/unary-call.ts';
@@ -70,7 +70,7 @@ const silentMsMax = 10_000;
  * Refused clients are asked to leave before the gate cuts their connections. Otherwise the outcome of a write on its way would be
  * unknown.
  */
-const refusedAgeMs = 2_000;
+const rejectedAgeMs = 2_000;
 /** Answers on their way have this long before connections are cut. */
 const goodbyeMs = 1_000;
 
@@ -105,7 +105,7 @@ export async function startServer(
   }
   const routes: CallRoutes = {
     unary,
-    refuseUnread: (request) => parts.failures.refuseUnread(methods.get(request.path), request),
+    rejectUnread: (request) => parts.failures.rejectUnread(methods.get(request.path), request),
   };
   const endStreamsOf = (connection: object): void => parts.rules.endStreamsOf(connection);
   const own = new OwnConnections({ env, uploads: admission.uploads, endStreamsOf }, options);
@@ -113,11 +113,11 @@ export async function startServer(
     options.http2 === 'own'
       ? ownCarrier(dependencies, grpc, own, routes, options)
       : nodeCarrier(dependencies, grpc, { routes, endStreamsOf }, options);
-  const refuse = (socket: Socket, problem: string): void => {
-    const calls = refusedCalls((path, isRetry) =>
-      parts.failures.refuseCaller(methods.get(path), problem, isRetry),
+  const reject = (socket: Socket, problem: string): void => {
+    const calls = rejectedCalls((path, isRetry) =>
+      parts.failures.rejectCaller(methods.get(path), problem, isRetry),
     );
-    own.accept(socket, calls, refusedAgeMs);
+    own.accept(socket, calls, rejectedAgeMs);
   };
   const { gate } = dependencies;
 
@@ -137,7 +137,7 @@ export async function startServer(
     else {
       gate.admit(socket, (admitted, problem) => {
         if (problem === undefined) carrier.accept(admitted);
-        else refuse(admitted, problem);
+        else reject(admitted, problem);
       });
     }
   });
@@ -205,7 +205,7 @@ function ownCarrier(
   routes: CallRoutes,
   options: ServerOptions,
 ): Carrier {
-  const others = grpcJsStreams(grpc, routes.refuseUnread);
+  const others = grpcJsStreams(grpc, routes.rejectUnread);
   const serve = unaryCalls({ clock: env.clock, routes, others }, options);
   return { accept: (socket) => own.accept(socket, serve), shutdown: () => {} };
 }

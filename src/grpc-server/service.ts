@@ -57,9 +57,9 @@ export interface Call {
 }
 
 /** A call with a stream of answers. */
-export interface StreamingCall<Answer> extends Call {
+export interface StreamingCall<Response> extends Call {
   /** Sends one answer. If the client reads slowly, this returns a promise that resolves when the next answer may be sent. */
-  send(answer: Answer): Promise<void> | undefined;
+  send(response: Response): Promise<void> | undefined;
   /**
    * Whether there is room for another answer, besides those that the client has not taken and `pending` answers that are being
    * made.
@@ -70,13 +70,13 @@ export interface StreamingCall<Answer> extends Call {
 }
 
 /** A call with streams in both directions. Nothing is read before `resume`. */
-export interface DuplexCall<Request, Answer> extends Call {
+export interface DuplexCall<Request, Response> extends Call {
   /** Receives all events of the stream. Must be called once, before anything else. */
   listen(listener: DuplexListener<Request>): void;
   pause(): void;
   resume(): void;
   /** Sends one message. False: stop until `drained`. */
-  send(answer: Answer): boolean;
+  send(response: Response): boolean;
   /** Ends the call with OK after everything that was sent. */
   end(): void;
   /** Ends the call with a failure after everything that was sent. */
@@ -95,13 +95,13 @@ export interface DuplexListener<Request> {
 }
 
 type RequestOf<M extends MethodDefinition> = ReturnType<M['requestType']['decode']>;
-type AnswerOf<M extends MethodDefinition> = ReturnType<M['responseType']['decode']>;
+type ResponseOf<M extends MethodDefinition> = ReturnType<M['responseType']['decode']>;
 
 type HandlerOf<M extends MethodDefinition> = M['requestStream'] extends true
-  ? (call: DuplexCall<RequestOf<M>, AnswerOf<M>>) => void
+  ? (call: DuplexCall<RequestOf<M>, ResponseOf<M>>) => void
   : M['responseStream'] extends true
-    ? (request: RequestOf<M>, call: StreamingCall<AnswerOf<M>>) => Promise<void>
-    : (request: RequestOf<M>, call: Call) => Promise<AnswerOf<M>>;
+    ? (request: RequestOf<M>, call: StreamingCall<ResponseOf<M>>) => Promise<void>
+    : (request: RequestOf<M>, call: Call) => Promise<ResponseOf<M>>;
 
 /** A handler for every method of a definition. */
 export type Handlers<D extends ServiceDefinition> = {

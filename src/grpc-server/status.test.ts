@@ -235,17 +235,17 @@ test('what is no failure of the contract is INTERNAL, told only by its id', () =
     seen.push(error);
     return '1a2b';
   };
-  const defect = new Error('password');
-  const item = itemStatusOfError(defect, write, report);
+  const bug = new Error('password');
+  const item = itemStatusOfError(bug, write, report);
   expect(item.code).toBe(status.INTERNAL);
   expect(item.message).toContain('1a2b');
   expect(item.message).not.toContain('password');
   expect(item.detail).toMatchObject({ writeOutcome: 2, safeToRetry: false });
-  expect(itemStatusOfError(defect, read, report).detail).toMatchObject({
+  expect(itemStatusOfError(bug, read, report).detail).toMatchObject({
     writeOutcome: 0,
     safeToRetry: true,
   });
-  expect(seen).toEqual([defect, defect]);
+  expect(seen).toEqual([bug, bug]);
   expect(itemStatusOfError(new OperationError({ kind: 'draining' }), read, report).code).toBe(14);
   expect(itemStatusOfError(new StatusError(item), read, report)).toBe(item);
   expect(seen).toHaveLength(2);

@@ -61,7 +61,7 @@ async function works({ keyValue }: Clients): Promise<void> {
   expect((await keyValue.get({ key })).state).toBe(1);
 }
 
-async function refusal({ keyValue }: Clients): Promise<string> {
+async function rejection({ keyValue }: Clients): Promise<string> {
   const read = await failureOf((options) => keyValue.get({ key }, options));
   const write = await failureOf((options) => keyValue.put({ key, value }, options));
   expect([read.code, write.code]).toEqual([16, 16]);
@@ -101,7 +101,7 @@ test('plain text is refused with the reason, also by node:http2', async () => {
     const port = await start({}, { http2 });
     const plain = clientsOf(port.address);
     cleanups.push(() => plain.channel.close());
-    expect(await refusal(plain)).toMatch(/^this port takes TLS only, and the connection is plain text/);
+    expect(await rejection(plain)).toMatch(/^this port takes TLS only, and the connection is plain text/);
     expect(port.refused).toEqual(['plain-text']);
     expect(port.coordination.writes).toBe(0);
     await works(client(port));
@@ -125,16 +125,16 @@ test('a client certificate is asked for, and checked wherever one is shown', asy
     await works(client(port, alice));
     if (certificates === 'optional') await works(client(port));
     else
-      expect(await refusal(client(port))).toMatch(
+      expect(await rejection(client(port))).toMatch(
         /asks for a certificate, and the connection has shown none/,
       );
-    expect(await refusal(client(port, expired))).toMatch(
+    expect(await rejection(client(port, expired))).toMatch(
       /the connection has shown expired at 20.*Z, and the clock here says/,
     );
-    expect(await refusal(client(port, early))).toMatch(
+    expect(await rejection(client(port, early))).toMatch(
       /is valid from 20.*Z on, and the clock here says .* compare the clocks/,
     );
-    expect(await refusal(client(port, foreign))).toMatch(
+    expect(await rejection(client(port, foreign))).toMatch(
       /is signed by an authority that is not trusted here/,
     );
   }
@@ -195,13 +195,13 @@ test('refused connections have a limit and a time, and keep nobody out', async (
     const stranger = count % 2 === 0 ? client(port) : clientsOf(port.address);
     cleanups.push(() => stranger.channel.close());
     strangers.push(stranger);
-    expect(await refusal(stranger)).toMatch(/TLS only|asks for a certificate/);
+    expect(await rejection(stranger)).toMatch(/TLS only|asks for a certificate/);
     expect(port.server.connections).toBeLessThanOrEqual(4);
   }
   await works(client(port, alice));
   await expect.poll(() => port.server.connections).toBe(1);
   // Those who ask again hear it again.
-  expect(await refusal(strangers[0] as Clients)).toMatch(/asks for a certificate/);
+  expect(await rejection(strangers[0] as Clients)).toMatch(/asks for a certificate/);
 });
 
 test('a refused connection is not cut before the client was asked to leave', async () => {

@@ -1,7 +1,7 @@
 /** How a connection ends: because it is idle, old or silent, or because one side says so. */
 
 import { afterEach, expect, test } from 'vitest';
-import { answer, bytes, ConnectionServer, open } from '../../test/support/grpc/connection-server.ts';
+import { response, bytes, ConnectionServer, open } from '../../test/support/grpc/connection-server.ts';
 import { frameTypes } from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
 import type { Connection } from './connection.ts';
@@ -19,16 +19,16 @@ test('an idle connection ends politely, and not while it has a stream', async ()
   open(client, 1);
   const one = await server.request(0);
   const quiet = new RawHttp2Client(server.port);
-  const answersPings = setInterval(() => {
+  const respondsToPings = setInterval(() => {
     for (const { payload, flags } of quiet.of(frameTypes.ping).splice(0)) {
       if (flags === 0) quiet.send(frameTypes.ping, 1, 0, payload);
     }
   }, 10);
   await expect.poll(() => quiet.closed).toBe(true);
-  clearInterval(answersPings);
+  clearInterval(respondsToPings);
   expect(quiet.goawayCodes.slice(0, 2)).toEqual([errorCodes.none, errorCodes.none]);
   expect(client.goawayCodes).toEqual([]);
-  answer(one, bytes(5));
+  response(one, bytes(5));
   await expect.poll(() => client.goawayCodes.length).toBe(1);
 });
 
@@ -46,8 +46,8 @@ test('a connection that is asked to end serves what was on its way, and nothing 
   await expect.poll(() => client.goawayCodes.length).toBe(2);
   expect(client.of(frameTypes.goaway)[1]?.payload.readUInt32BE(0)).toBe(3);
   open(client, 5);
-  answer(first, bytes(5));
-  answer(second, bytes(7));
+  response(first, bytes(5));
+  response(second, bytes(7));
   await expect.poll(() => client.closed).toBe(true);
   expect([client.body(1).length, client.body(3).length, server.served.length]).toEqual([5, 7, 2]);
 });
@@ -72,7 +72,7 @@ test('a client that says goodbye first is served to the end, and is never told a
   (server.connections[0] as Connection).shutdown('max_age');
   open(client, 5);
   client.send(frameTypes.goaway, 0, 0, Buffer.alloc(8));
-  answer(one, bytes(5));
+  response(one, bytes(5));
   await expect.poll(() => client.body(1).length).toBe(5);
   // A mistake names the last stream once more.
   client.send(frameTypes.ping, 0, 7, Buffer.alloc(8));
@@ -96,15 +96,15 @@ test('a client that gives no sign of life is cut, and one that answers is not', 
   await server.start({ keepaliveMs: 50, keepaliveTimeoutMs: 300 });
   const client = new RawHttp2Client(server.port);
   const dead = new RawHttp2Client(server.port);
-  let answered = 0;
+  let responded = 0;
   client.socket.on('data', () => {
-    for (const { payload, flags } of client.of(frameTypes.ping).slice(answered)) {
-      answered++;
+    for (const { payload, flags } of client.of(frameTypes.ping).slice(responded)) {
+      responded++;
       if (flags === 0) client.send(frameTypes.ping, 1, 0, payload);
     }
   });
   await expect.poll(() => dead.closed).toBe(true);
-  await expect.poll(() => answered).toBeGreaterThan(2);
+  await expect.poll(() => responded).toBeGreaterThan(2);
   expect(client.closed).toBe(false);
 });
 

@@ -1,7 +1,7 @@
 /** What a connection refuses: floods, headers that no request may have, and streams beyond the bound. */
 
 import { afterEach, expect, test } from 'vitest';
-import { answer, bytes, ConnectionServer, open, type Served } from '../../test/support/grpc/connection-server.ts';
+import { response, bytes, ConnectionServer, open, type Served } from '../../test/support/grpc/connection-server.ts';
 import { callHeaders, endHeaders, endStream, frameTypes, headerBlock } from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client, uint32 } from '../../test/support/grpc/raw-http2-client.ts';
 import { errorCodes } from './frame.ts';
@@ -120,7 +120,7 @@ test('streams beyond the bound are refused, and what is sent on them is no mista
     client.send(frameTypes.data, endStream, id, Buffer.alloc(10));
   }
   await expect.poll(() => client.resetCode(5)).toBe(errorCodes.refusedStream);
-  answer(await server.request(0), bytes(10));
+  response(await server.request(0), bytes(10));
   await expect.poll(() => client.body(1).length).toBe(10);
   open(client, 7);
   expect((await server.request(2)).path).toBe('/a');

@@ -2,7 +2,7 @@
 
 import type { Socket } from 'node:net';
 import { afterEach, expect, test } from 'vitest';
-import { answer, bytes, ConnectionServer, heading, open } from '../../test/support/grpc/connection-server.ts';
+import { response, bytes, ConnectionServer, heading, open } from '../../test/support/grpc/connection-server.ts';
 import { endHeaders, frameTypes } from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client, uint32 } from '../../test/support/grpc/raw-http2-client.ts';
 import { uploadWindow } from '../core/admission/upload-window.ts';
@@ -24,7 +24,7 @@ test('an answer goes as far as the window of its stream, also one that became ne
   open(client, 1);
   const body = bytes(100);
   const one = await server.request(0);
-  answer(one, body);
+  response(one, body);
   await expect.poll(() => client.body(1).length).toBe(10);
   // 10 sent of a window of 4: it is at -6.
   client.send(frameTypes.settings, 0, 0, settingBytes(settings.initialWindowSize, 4));
@@ -46,7 +46,7 @@ test('streams share the window of the connection, and headers need none', async 
   for (const id of [1, 3, 5]) open(client, id);
   await server.request(2);
   const body = bytes(100_000);
-  for (const one of server.served) answer(one, body);
+  for (const one of server.served) response(one, body);
   await expect.poll(() => client.body(1).length + client.body(3).length + client.body(5).length).toBe(65_535);
   await expect.poll(() => client.of(frameTypes.headers).length).toBe(3);
   client.widen(0, windowMax - 65_535);
@@ -61,7 +61,7 @@ test('the first words of an answer wait for nobody, and its frames are no larger
   ]);
   client.widen(0, 1_000_000);
   open(client, 1);
-  answer(await server.request(0), bytes(200_000));
+  response(await server.request(0), bytes(200_000));
   await expect.poll(() => client.body(1).length).toBe(200_000);
   expect(Math.max(...client.of(frameTypes.data).map(({ payload }) => payload.length))).toBe(16_384);
 });
@@ -70,7 +70,7 @@ test('DATA that a new window allows follows the acknowledgement of the SETTINGS 
   await server.start();
   const client = new RawHttp2Client(server.port, [[settings.initialWindowSize, 10]]);
   open(client, 1);
-  answer(await server.request(0), bytes(100));
+  response(await server.request(0), bytes(100));
   await expect.poll(() => client.body(1).length).toBe(10);
   client.frames.length = 0;
   client.send(frameTypes.settings, 0, 0, settingBytes(settings.initialWindowSize, 1000));
@@ -98,7 +98,7 @@ test('a client that sends more than the window of its stream is told, and the co
   await expect.poll(() => client.resetCode(1)).toBe(errorCodes.flowControl);
   expect((await server.request(0)).over).toBe(errorCodes.flowControl);
   open(client, 3);
-  answer(await server.request(1), bytes(10));
+  response(await server.request(1), bytes(10));
   await expect.poll(() => client.body(3).length).toBe(10);
 });
 
@@ -162,7 +162,7 @@ test('of an answer that nobody reads little is given to the socket, and all of i
   open(client, 1);
   const body = bytes(16 * 1024 * 1024);
   const one = await server.request(0);
-  answer(one, body);
+  response(one, body);
   const socket = server.sockets[0] as Socket;
   await expect.poll(() => socket.writableLength).toBeGreaterThan(0);
   expect(socket.writableLength).toBeLessThan(512 * 1024);
@@ -180,7 +180,7 @@ test('an answer that is in the socket is not over before the client takes it, un
   client.socket.pause();
   open(client, 1);
   const one = await server.request(0);
-  answer(one, bytes(16 * 1024 * 1024));
+  response(one, bytes(16 * 1024 * 1024));
   await expect.poll(() => (server.sockets[0] as Socket).writableLength).toBeGreaterThan(0);
   expect(one.over).toBeUndefined();
   client.socket.destroy();

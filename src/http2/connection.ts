@@ -68,7 +68,7 @@ export abstract class Connection implements StreamHost, Session {
   readonly isServer: boolean;
   readonly streamWindow: number;
   /** The other side has sent its first bytes, and they were HTTP/2. */
-  isGreeted = false;
+  isEstablished = false;
   /** What the other side did wrong. */
   fault: string | undefined;
   protected readonly env: Env;
@@ -135,10 +135,10 @@ export abstract class Connection implements StreamHost, Session {
       this.env.timers.after(lingerMs, () => socket.destroy());
     });
     socket.on('close', () => this.#gone());
-    this.#greet(streamsMax, frameBytesMax);
+    this.#sendHandshake(streamsMax, frameBytesMax);
   }
 
-  #greet(streamsMax: number, frameBytesMax: number): void {
+  #sendHandshake(streamsMax: number, frameBytesMax: number): void {
     if (!this.isServer) this.socket.write(preface);
     this.output.settings([
       this.isServer ? [settings.maxConcurrentStreams, streamsMax] : [settings.enablePush, 0],
@@ -239,11 +239,11 @@ export abstract class Connection implements StreamHost, Session {
     if (openStreamId !== undefined && (type !== frameTypes.continuation || id !== openStreamId)) {
       throw protocolError('a header block was interrupted');
     }
-    if (!this.isGreeted) {
+    if (!this.isEstablished) {
       if (type !== frameTypes.settings || (frameFlags & flags.ack) !== 0) {
         throw protocolError('the first frame is not SETTINGS');
       }
-      this.isGreeted = true;
+      this.isEstablished = true;
     }
     switch (type) {
       case frameTypes.data:

@@ -25,17 +25,17 @@ const requests: readonly Pairs[] = [
   [...request('/'), ['cache-control', 'no-cache']],
   [...request('/index.html', 'https'), ['custom-key', 'custom-value']],
 ];
-const answer = (code: string, second: number): Pairs => [
+const response = (code: string, second: number): Pairs => [
   [':status', code],
   ['cache-control', 'private'],
   ['date', `Mon, 21 Oct 2013 20:13:${second} GMT`],
   ['location', 'https://www.example.com'],
 ];
-const answers: readonly Pairs[] = [
-  answer('302', 21),
-  answer('307', 21),
+const responses: readonly Pairs[] = [
+  response('302', 21),
+  response('307', 21),
   [
-    ...answer('200', 22),
+    ...response('200', 22),
     ['content-encoding', 'gzip'],
     ['set-cookie', 'foo=ASDJKHQKBZXOQWEOPIUAXQWEOIU; max-age=3600; version=1'],
   ],
@@ -76,7 +76,7 @@ test.each([
   [
     // The table of 256 bytes that the appendix assumes is set first.
     'C.5: answers, with eviction',
-    answers,
+    responses,
     [
       `3fe101 4803 3330 3258 0770 7269 7661 7465 611d 4d6f 6e2c 2032 3120 4f63 7420 3230 3133 2032 303a 3133
        3a32 3120 474d 546e 1768 7474 7073 3a2f 2f77 7777 2e65 7861 6d70 6c65 2e63 6f6d`,
@@ -88,7 +88,7 @@ test.each([
   ],
   [
     'C.6: answers in Huffman code, with eviction',
-    answers,
+    responses,
     [
       `3fe101 4882 6402 5885 aec3 771a 4b61 96d0 7abe 9410 54d4 44a8 2005 9504 0b81 66e0 82a6 2d1b ff6e 919d 29ad
        1718 63c7 8f0b 97c8 e9ae 82ae 43d3`,

@@ -11,20 +11,20 @@ export const connectionWindow: number = 16 * 1024 * 1024;
 
 export class ReceiveWindow {
   readonly #uploads: UploadBudget;
-  readonly #greetedMs: number;
+  readonly #handshakeAtMs: number;
   #left = connectionWindow;
   /** What a stream may be sent ahead once it needs more than its first window. 0 before the client has answered the greeting. */
   #streamWindow = 0;
 
-  /** `greetedMs`: when the client was sent the first SETTINGS. */
-  constructor(uploads: UploadBudget, greetedMs: number) {
+  /** `handshakeAtMs`: when the client was sent the first SETTINGS. */
+  constructor(uploads: UploadBudget, handshakeAtMs: number) {
     this.#uploads = uploads;
-    this.#greetedMs = greetedMs;
+    this.#handshakeAtMs = handshakeAtMs;
   }
 
   /** The client has acknowledged the SETTINGS. The first time shows how far away it is. */
   acknowledged(nowMs: number): void {
-    if (this.#streamWindow === 0) this.#streamWindow = uploadWindow(nowMs - this.#greetedMs);
+    if (this.#streamWindow === 0) this.#streamWindow = uploadWindow(nowMs - this.#handshakeAtMs);
   }
 
   /** Counts bytes that came. Returns by how much the window of the connection must be raised, mostly 0. */

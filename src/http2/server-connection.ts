@@ -64,10 +64,10 @@ export class ServerConnection extends Connection {
     const head = this.#heads.read(bytes, start, end);
     // 6.8: the client was told that this stream is not served.
     if (id > this.servedUntil) return;
-    if (this.streams.size >= this.#streamsMax) this.#refuse(id, errorCodes.refusedStream);
-    else if (head === 'too-large') this.#refuse(id, errorCodes.enhanceYourCalm);
+    if (this.streams.size >= this.#streamsMax) this.#reject(id, errorCodes.refusedStream);
+    else if (head === 'too-large') this.#reject(id, errorCodes.enhanceYourCalm);
     else if (head === 'malformed' || dependsOnItself || (endStream && (head.contentLength ?? 0) > 0)) {
-      this.#refuse(id, errorCodes.protocol);
+      this.#reject(id, errorCodes.protocol);
     } else this.#open(id, head, endStream);
   }
 
@@ -80,7 +80,7 @@ export class ServerConnection extends Connection {
   }
 
   /** Refuses to open a stream. Each refusal is counted, because it costs work too. */
-  #refuse(id: number, code: number): void {
+  #reject(id: number, code: number): void {
     this.guard.reset(this.nowMs);
     this.output.reset(id, code);
     this.resets.add(id);

@@ -91,7 +91,7 @@ export class Http2Stream implements SendingStream {
   // ---- what it sends ----
 
   /** Sends a whole answer if all of it may leave now; false if not. The message gets its gRPC prefix. */
-  answer(heading: HeaderBlock, message: Uint8Array, trailers: HeaderBlock): boolean {
+  response(heading: HeaderBlock, message: Uint8Array, trailers: HeaderBlock): boolean {
     const { output } = this.#host;
     const length = message.length + 5;
     if (

@@ -103,8 +103,8 @@ test('while a bucket gets another number of copies, its keys have owners by both
   });
   const next = withCopies(1);
   layout.adopt({ ...layout.map, number: 2, present: withCopies(3), change: { step: 'both', other: next } });
-  const { groups, makers } = layout.ownersOfKey(recordKeyOf('default', Buffer.from('k'))) as PartitionOwners;
-  expect([groups.map(({ length }) => length), makers.length]).toEqual([[3, 1], 3]);
+  const { groups, coordinatingReplicas } = layout.ownersOfKey(recordKeyOf('default', Buffer.from('k'))) as PartitionOwners;
+  expect([groups.map(({ length }) => length), coordinatingReplicas.length]).toEqual([[3, 1], 3]);
   expect(layout.ownersOfKey(recordKeyOf('other', Buffer.from('k')))?.groups).toHaveLength(1);
   const ownerClass = layout.ownerClassOf('default') as number;
   expect(layout.changedPartitions(ownerClass)).toHaveLength(64);

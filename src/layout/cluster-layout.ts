@@ -30,7 +30,7 @@ import { bucketNameOf } from '../core/layout/record-key.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import { decideLayout, type LayoutDecision, ownershipOf } from '../core/layout/written-layout.ts';
 
-type Homes = readonly NodeId[];
+type Replicas = readonly NodeId[];
 
 /** The owners of every partition, for buckets of one class (core/layout/owner-class.ts). */
 interface Owners {
@@ -43,7 +43,7 @@ interface Owners {
    * The same objects, by the homes in the present and in the other arrangement. A small cluster has few different ones, and they
    * stay in the processor's cache.
    */
-  readonly byHomes: Map<Homes, Map<Homes | undefined, PartitionOwners>>;
+  readonly byReplicas: Map<Replicas, Map<Replicas | undefined, PartitionOwners>>;
 }
 
 export class ClusterLayout implements Layout {
@@ -177,13 +177,13 @@ export class ClusterLayout implements Layout {
 
   /** Who counts for a partition, and for what. Returns the same object every time under one map. */
   readonly ownersOf = (replication: number, partition: PartitionId): PartitionOwners => {
-    const { present, other, byPartition, byHomes } = this.#ownersFor(replication);
+    const { present, other, byPartition, byReplicas } = this.#ownersFor(replication);
     const known = byPartition[partition];
     if (known !== undefined) return known;
     const [now, then] = [present.homes(partition), other?.homes(partition)];
-    const byOther = byHomes.get(now) ?? new Map<Homes | undefined, PartitionOwners>();
+    const byOther = byReplicas.get(now) ?? new Map<Replicas | undefined, PartitionOwners>();
     const owners = byOther.get(then) ?? partitionOwners(now, this.step, then);
-    byHomes.set(now, byOther.set(then, owners));
+    byReplicas.set(now, byOther.set(then, owners));
     byPartition[partition] = owners;
     return owners;
   };
@@ -199,7 +199,7 @@ export class ClusterLayout implements Layout {
   /** Whether a node is only in the other arrangement. Under `copy` and `both`, the partition comes to it. */
   isComing(replication: number, partition: PartitionId, node: NodeId): boolean {
     const { present, other } = this.#ownersFor(replication);
-    return other?.isHome(partition, node) === true && !present.isHome(partition, node);
+    return other?.isReplica(partition, node) === true && !present.isReplica(partition, node);
   }
 
   /**
@@ -216,8 +216,8 @@ export class ClusterLayout implements Layout {
     }
     return (ownerClass, partition) =>
       [...(placements.get(ownerClass) ?? [])].some((placement) => {
-        const homes = placement.homes(partition);
-        return homes.includes(this.self.id) || homes.every((home) => lost.includes(home));
+        const replicas = placement.homes(partition);
+        return replicas.includes(this.self.id) || replicas.every((replica) => lost.includes(replica));
       });
   }
 
@@ -252,7 +252,7 @@ export class ClusterLayout implements Layout {
   }
 
   /** The nodes that own a record, or `undefined` if its bucket was removed. */
-  homesOf(recordKey: Uint8Array): readonly NodeId[] | undefined {
+  replicasOf(recordKey: Uint8Array): readonly NodeId[] | undefined {
     return this.ownersOfKey(recordKey)?.homes;
   }
 
@@ -269,8 +269,8 @@ export class ClusterLayout implements Layout {
     for (const replication of this.classNumbers) {
       const { present, other } = this.#ownersFor(replication);
       for (const partition of this.heldPartitions(replication, this.self.id)) {
-        for (const home of present.homes(partition)) nodes.add(home);
-        for (const home of other?.homes(partition) ?? []) nodes.add(home);
+        for (const replica of present.homes(partition)) nodes.add(replica);
+        for (const replica of other?.homes(partition) ?? []) nodes.add(replica);
       }
     }
     nodes.delete(this.self.id);
@@ -380,7 +380,7 @@ export class ClusterLayout implements Layout {
         present: this.#placementOf(present.members, copies.present),
         other,
         byPartition: new Array(this.partitions).fill(undefined),
-        byHomes: new Map(),
+        byReplicas: new Map(),
       };
       this.#owners.set(replication, owners);
     }

@@ -11,10 +11,10 @@ import { allOwners, isMajority, type OwnerGroups } from '../core/linearizable/ow
 import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
 import { roundMax } from '../core/linearizable/stamp.ts';
 import type { Timers } from '../env/env.ts';
-import type { OwnersQuestionOptions, OwnersQuestionParts, Shown } from './owners-query.ts';
+import type { OwnersQueryOptions, OwnersQueryParts, Shown } from './owners-query.ts';
 import { areSameGroups } from './voting-owners.ts';
 
-export interface CandidacyParts extends Pick<OwnersQuestionParts, 'self' | 'clock' | 'owners'> {
+export interface CandidacyParts extends Pick<OwnersQueryParts, 'self' | 'clock' | 'owners'> {
   /** This process, as it presents itself when it asks for promises. */
   readonly leader: Leader;
   readonly promiseOf: (place: KeyPartition) => PartitionPromise;
@@ -24,12 +24,12 @@ export interface CandidacyParts extends Pick<OwnersQuestionParts, 'self' | 'cloc
   readonly timers: Timers;
 }
 
-/** A question to all owners. `onRefused` is called after `heard`. */
-export type Question = Omit<OwnersQuestionOptions, 'onRefused' | 'onDamaged' | 'onOwnFailure'> & {
-  readonly onRefused?: OwnersQuestionOptions['onRefused'];
+/** A question to all owners. `onRejected` is called after `heard`. */
+export type Query = Omit<OwnersQueryOptions, 'onRejected' | 'onCorrupt' | 'onOwnFailure'> & {
+  readonly onRejected?: OwnersQueryOptions['onRejected'];
 };
 
-type Ask = (question: Question, done: (shown: Shown) => void) => void;
+type Ask = (query: Query, done: (shown: Shown) => void) => void;
 
 interface Round {
   readonly round: number;
@@ -41,7 +41,7 @@ interface Round {
 const roundsPerAttempt = 3;
 const roundTimeoutMs = 1_000;
 /** This long after the first refusal a round is given up, because the former leader may stand still. */
-const afterRefusalMs = 50;
+const afterRejectionMs = 50;
 /** The loser of a tie gives the winner this long to take the next round. */
 const afterTieMs = 200;
 const noKey = new Uint8Array(0);
@@ -112,20 +112,20 @@ export class Candidacy {
 
   #askForPromises(ask: Ask, round: number, groups: OwnerGroups): Promise<Shown> {
     const { clock, timers, leader } = this.#parts;
-    const question = { kind: 'promise', round, leader } as const;
+    const query = { kind: 'promise', round, leader } as const;
     const deadlineMs = clock.monotonicMs() + roundTimeoutMs;
     const key = { ...this.#place, recordKey: noKey };
     return new Promise((resolve) => {
       /** The stores of rivals, by the owners that have promised them this same round. */
       const rivals = new Map<number, number>();
-      const onRefused: Question['onRefused'] = (promised, rival, owner) => {
-        timers.after(afterRefusalMs, () => resolve(undefined));
+      const onRejected: Query['onRejected'] = (promised, rival, owner) => {
+        timers.after(afterRejectionMs, () => resolve(undefined));
         if (promised !== round || rival === undefined || this.#heard.round !== round) return;
         rivals.set(owner, rival.store).set(rival.store, rival.store);
         if (isMajority(groups, (store) => rivals.get(store) === rival.store))
           this.#heard = { round, leader: rival, isWon: true };
       };
-      ask({ key, groups, needs: 'write', questionOf: () => question, deadlineMs, onRefused }, resolve);
+      ask({ key, groups, needs: 'write', queryOf: () => query, deadlineMs, onRejected }, resolve);
     });
   }
 

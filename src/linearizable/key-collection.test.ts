@@ -10,7 +10,7 @@ const hourMs = 3_600_000;
 async function endsAfterLook(changed: ChangedValue): Promise<readonly string[]> {
   const { coordinator, leaders, parts, env, ends } = leadingNode({ others: holdingOwners() });
   const { request, recordKey, bucket } = putOperation;
-  await coordinator.carryOut({ ...putOperation, request: { ...request, change: () => changed } });
+  await coordinator.execute({ ...putOperation, request: { ...request, change: () => changed } });
   env.advance(2 * hourMs);
   const { owners } = parts;
   const collection = new KeyCollection(

@@ -5,7 +5,7 @@
 
 import type { NodeId } from '../core/identity.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
-import type { AgreedRecord } from '../core/linearizable/linearizable-record.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import type { Asking } from '../core/linearizable/asking.ts';
 import { collectDeletion, isCollectable } from '../core/linearizable/key-maintenance.ts';
 import { Leadership, type LedKey } from '../core/linearizable/leadership.ts';
@@ -17,7 +17,7 @@ import type { VotingOwners } from './voting-owners.ts';
 export interface KeyCollectionDependencies {
   readonly env: Pick<Env, 'clock'>;
   readonly self: NodeId;
-  readonly owners: Pick<VotingOwners, 'homesOf'>;
+  readonly owners: Pick<VotingOwners, 'replicasOf'>;
   readonly leaders: Leaders;
   /** Whether owners are changing. Then nodes other than the owners may hold a key. */
   readonly ownersChange: () => boolean;
@@ -57,11 +57,11 @@ export class KeyCollection {
     const { replication } = bucket;
     const key = { recordKey, partition, replication };
     const place = leaders.of(key);
-    if (place.present === undefined && owners.homesOf(key)[0] !== self) return;
+    if (place.present === undefined && owners.replicasOf(key)[0] !== self) return;
     const lead = await place.ready(0);
     if (!(lead instanceof Leadership)) return;
     let isOfThisRound = false;
-    const mayCollect = (deletion: AgreedRecord): boolean => {
+    const mayCollect = (deletion: LinearizableRecord): boolean => {
       if (!isForgettable || ownersChange()) return false;
       const isLater = isCollectable(deletion, lead);
       // Values that are alive and will expire one day need no other round.
@@ -73,7 +73,7 @@ export class KeyCollection {
       const { kind } = yield* serveRequest(led, ledKey, reading, leaders.clockOf(key));
       return kind === 'unchanged' && (yield* collectDeletion(led, ledKey, mayCollect));
     }
-    await place.carryOut(lead, key, collectKey, env.clock.monotonicMs() + collectMsMax);
+    await place.execute(lead, key, collectKey, env.clock.monotonicMs() + collectMsMax);
     if (isOfThisRound && place.ageMs > this.#roundMsMin) await place.endQuietly('renewed', quietMsMax);
   }
 }

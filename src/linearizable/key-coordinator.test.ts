@@ -1,27 +1,27 @@
 import { crc32 } from 'node:zlib';
 import { expect, test, vi } from 'vitest';
 import { done, holdingOwners, leadingNode, putOperation as put } from '../../test/support/services/leading-node.ts';
-import { type AgreedRecord, absentSince } from '../core/linearizable/linearizable-record.ts';
-import { encodeAgreedRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import { type LinearizableRecord, absentSince } from '../core/linearizable/linearizable-record.ts';
+import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { roundOf, stampOf } from '../core/linearizable/stamp.ts';
-import type { AskedAnswer, AskedOwner } from './owner-client.ts';
+import type { AskedResponse, AskedOwner } from './owner-client.ts';
 
-const refused: AskedAnswer = { kind: 'refused', round: 9, leader: undefined };
+const rejected: AskedResponse = { kind: 'refused', round: 9, leader: undefined };
 const passedOn = { replaces: 0, relay: false };
 
 test('a write that a majority has is done', async () => {
   const { coordinator } = leadingNode({ others: () => done });
-  expect(await coordinator.carryOut(put)).toMatchObject({ kind: 'written', report: { acked: 2 } });
+  expect(await coordinator.execute(put)).toMatchObject({ kind: 'written', report: { acked: 2 } });
 });
 
 test('the outcome of a write is unknown when another node takes the lead while it is under way', async () => {
-  const { coordinator } = leadingNode({ others: ({ kind }) => (kind === 'store' ? refused : done) });
-  await expect(coordinator.carryOut(put)).rejects.toMatchObject({ failure: { kind: 'contention' } });
+  const { coordinator } = leadingNode({ others: ({ kind }) => (kind === 'store' ? rejected : done) });
+  await expect(coordinator.execute(put)).rejects.toMatchObject({ failure: { kind: 'contention' } });
 });
 
 test('and when the other owners say nothing until the deadline', async () => {
   const { coordinator, env } = leadingNode({ others: ({ kind }) => (kind === 'store' ? undefined : done) });
-  const failed = expect(coordinator.carryOut(put)).rejects.toMatchObject({
+  const failed = expect(coordinator.execute(put)).rejects.toMatchObject({
     failure: { kind: 'quorum-timeout', outcome: 'unknown', isIdKept: false },
   });
   // What is asked of the disk and of the others comes back in ticks of its own.
@@ -35,7 +35,7 @@ test('without a majority nothing is sent', async () => {
     others: () => expect.unreachable('nobody is asked'),
     isUp: (node) => node === 'n1',
   });
-  await expect(coordinator.carryOut(put)).rejects.toMatchObject({
+  await expect(coordinator.execute(put)).rejects.toMatchObject({
     failure: { kind: 'not-enough-replicas', required: 2, alive: 1 },
   });
   // Upkeep does not promise a round in vain, either.
@@ -49,50 +49,50 @@ test('a leader whose own store has missed a write does not go on from what that 
     others: holdingOwners(),
     own: ({ kind }) => (isBroken && kind === 'store' ? { kind: 'unanswered', isSent: true } : done),
   });
-  await coordinator.carryOut(put);
+  await coordinator.execute(put);
   isBroken = true;
-  const missed = await coordinator.carryOut(put);
+  const missed = await coordinator.execute(put);
   expect(ends).toEqual(['own-disk']);
   isBroken = false;
   env.advance(1_000);
-  let seen: AgreedRecord | undefined;
-  const change = (state: AgreedRecord) => {
+  let seen: LinearizableRecord | undefined;
+  const change = (state: LinearizableRecord) => {
     seen = state;
     return { value: Uint8Array.of(1), expiresAt: undefined };
   };
-  await coordinator.carryOut({ ...put, request: { ...put.request, change }, deadlineMs: 2_000 });
+  await coordinator.execute({ ...put, request: { ...put.request, change }, deadlineMs: 2_000 });
   expect(missed).toMatchObject({ kind: 'written', revision: seen?.revision });
 });
 
 test('a leader resigns when its own disk is far behind the others', async () => {
   let isDiskBehind = false;
   const { coordinator, ends } = leadingNode({ others: holdingOwners(), isDiskBehind: () => isDiskBehind });
-  await coordinator.carryOut(put);
+  await coordinator.execute(put);
   isDiskBehind = true;
-  await expect(coordinator.carryOut({ ...put, passedOn })).rejects.toMatchObject({
+  await expect(coordinator.execute({ ...put, passedOn })).rejects.toMatchObject({
     leader: { node: undefined },
   });
   expect(ends).toEqual(['own-disk']);
 });
 
 /** And whom the leader names when it is asked for the key. */
-test.each<[string, AskedAnswer, string | undefined]>([
+test.each<[string, AskedResponse, string | undefined]>([
   ['have damaged records', { kind: 'damaged', damage: 1 }, 'n1'],
   ['are too busy', { kind: 'busy' }, 'n1'],
   ['cannot be reached', { kind: 'unanswered', isSent: false }, undefined],
-])('a leader that cannot read a key because the owners %s', async (_why, answer, node) => {
-  const { coordinator, ends } = leadingNode({ others: ({ kind }) => (kind === 'show' ? answer : done) });
+])('a leader that cannot read a key because the owners %s', async (_why, response, node) => {
+  const { coordinator, ends } = leadingNode({ others: ({ kind }) => (kind === 'show' ? response : done) });
   const request = { ...put.request, change: undefined };
-  await expect(coordinator.carryOut({ ...put, request, passedOn })).rejects.toMatchObject({
+  await expect(coordinator.execute({ ...put, request, passedOn })).rejects.toMatchObject({
     leader: { node },
   });
   expect(ends).toEqual([]);
 });
 
 test('a leader that is outbid while it reads a key names the new one', async () => {
-  const outbid: AskedAnswer = { kind: 'refused', round: 9, leader: { store: 2, process: 1 } };
+  const outbid: AskedResponse = { kind: 'refused', round: 9, leader: { store: 2, process: 1 } };
   const { coordinator } = leadingNode({ others: ({ kind }) => (kind === 'show' ? outbid : done) });
-  await expect(coordinator.carryOut({ ...put, passedOn })).rejects.toMatchObject({
+  await expect(coordinator.execute({ ...put, passedOn })).rejects.toMatchObject({
     leader: { node: 'n2', round: 9 },
   });
 });
@@ -103,16 +103,16 @@ test('a call that had little time and ran out of it costs the leader its place o
   const { coordinator, env } = leadingNode({
     others: () => ({ kind: 'refused', round: 9, leader }),
     linkOf: (node) => ({
-      call: (body, _timeoutMs, answered) => {
+      call: (body, _timeoutMs, responded) => {
         if (body.$case === 'leadKey')
           asked.push(`${node} ${body.value.replaces}${body.value.relay ? ' relay' : ''}`);
-        answered({ kind: 'timed-out', sent: true });
+        responded({ kind: 'timed-out', sent: true });
       },
     }),
   });
   for (const pauseMs of [0, 0, 1_000]) {
     env.advance(pauseMs);
-    void coordinator.carryOut({ ...put, deadlineMs: env.clock.monotonicMs() + 20 }).catch(() => {});
+    void coordinator.execute({ ...put, deadlineMs: env.clock.monotonicMs() + 20 }).catch(() => {});
     for (let ms = 0; ms < 10; ms++) {
       await new Promise((resolve) => setImmediate(resolve));
       env.advance(1);
@@ -126,9 +126,9 @@ test('a call that had little time and ran out of it costs the leader its place o
 async function afterTie(rivalStore: number) {
   let asked = 0;
   const { leaders, coordinator, env } = leadingNode({
-    others: (question) => {
+    others: (query) => {
       if (++asked % 2 === 0) return undefined;
-      const isTie = question.kind === 'promise' && question.round === 1;
+      const isTie = query.kind === 'promise' && query.round === 1;
       return isTie ? { kind: 'refused', round: 1, leader: { store: rivalStore, process: 1 } } : done;
     },
   });
@@ -149,9 +149,9 @@ test('of two owners that ask for the same round, the one with the smaller store 
 });
 
 test('an owner that asks for a round which a rival has won names the rival', async () => {
-  const lost: AskedAnswer = { kind: 'refused', round: 1, leader: { store: 2, process: 1 } };
+  const lost: AskedResponse = { kind: 'refused', round: 1, leader: { store: 2, process: 1 } };
   const { leaders, coordinator } = leadingNode({
-    others: (question) => (question.kind === 'promise' && question.round === 1 ? lost : done),
+    others: (query) => (query.kind === 'promise' && query.round === 1 ? lost : done),
   });
   const partition = leaders.of(coordinator.keyOf(put.recordKey, 3));
   expect(await partition.ready(0)).toEqual({ node: 'n2', round: 1 });
@@ -174,23 +174,23 @@ test('where not all owners have heard of a touch, a read of what is newest shows
     value: Uint8Array.of(1),
   };
   const touched = { ...written, stamp: stampOf(1, 2), expiresAt: 2 ** 52 };
-  const shows = (held: AgreedRecord) => (question: AskedOwner['question']) => {
-    const isWanted = question.kind === 'show' && !question.isStampEnough;
-    const record = isWanted ? encodeAgreedRecord(held, crc32) : undefined;
+  const shows = (held: LinearizableRecord) => (query: AskedOwner['query']) => {
+    const isWanted = query.kind === 'show' && !query.isStampEnough;
+    const record = isWanted ? encodeLinearizableRecord(held, crc32) : undefined;
     return { kind: 'done', stamp: held.stamp, floor: 0, record } as const;
   };
   const { coordinator } = leadingNode({ own: shows(written), others: shows(touched) });
   const request = { ...put.request, change: undefined };
-  const read = await coordinator.carryOut({ ...put, request, seenRevision: written.revision });
+  const read = await coordinator.execute({ ...put, request, seenRevision: written.revision });
   expect(read).toMatchObject({ kind: 'unchanged', state: { stamp: touched.stamp } });
 });
 
 test('a round ends when the cluster map leaves it out', async () => {
   let roundsFrom = 0;
   const { coordinator, ends } = leadingNode({ others: holdingOwners(), roundsFrom: () => roundsFrom });
-  await coordinator.carryOut(put);
+  await coordinator.execute(put);
   roundsFrom = 100;
-  const { revision } = (await coordinator.carryOut(put)) as { readonly revision: number };
+  const { revision } = (await coordinator.execute(put)) as { readonly revision: number };
   expect(ends).toEqual(['owners-changed']);
   expect(roundOf(revision)).toBe(101);
 });
@@ -203,7 +203,7 @@ test('requests that wait for the first voters leave nothing behind', async () =>
     layout: { version: 1, serving: 1, reached },
   });
   const begin = (): Promise<unknown> =>
-    expect(coordinator.carryOut({ ...put, deadlineMs: env.clock.monotonicMs() + 100 })).rejects.toThrow();
+    expect(coordinator.execute({ ...put, deadlineMs: env.clock.monotonicMs() + 100 })).rejects.toThrow();
   for (let round = 0; round < 3; round++) {
     const failed = [begin(), begin(), begin()];
     env.advance(100);

@@ -9,7 +9,7 @@ import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import { OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
-import type { AgreedRecord } from '../core/linearizable/linearizable-record.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import type { Asking } from '../core/linearizable/asking.ts';
 import { expires, mayHaveExpired } from '../core/linearizable/expiry.ts';
 import { repairRecord } from '../core/linearizable/key-maintenance.ts';
@@ -42,7 +42,7 @@ export interface KeyCoordinatorDependencies extends QuorumReadParts {
   /** The replica id of a node's present store. `undefined`: it is not up. */
   readonly storeOf: (node: NodeId) => number | undefined;
   /** Whether a node has answered recently enough to lead. A node counts as up for longer than that. */
-  readonly isAnswering: (node: NodeId) => boolean;
+  readonly isResponding: (node: NodeId) => boolean;
   /** What an operator must do if these replicas cannot regain a majority automatically. */
   readonly recoveryAdvice?: (replicas: readonly NodeId[]) => string | undefined;
 }
@@ -82,7 +82,7 @@ export class KeyCoordinator implements KeyOperations {
   readonly #deps: KeyCoordinatorDependencies;
   readonly #routes: LeaderRoutes;
   /** When each node last answered a call to lead. */
-  readonly #answeredMs = new Map<NodeId, number>();
+  readonly #respondedMs = new Map<NodeId, number>();
   readonly #silences: Deadlines<PassedOperation>;
   /** Requests that wait for the next map. They share one promise, because that map may never come. */
   readonly #mapWaits = new Set<() => void>();
@@ -90,24 +90,24 @@ export class KeyCoordinator implements KeyOperations {
 
   constructor(dependencies: KeyCoordinatorDependencies) {
     this.#deps = dependencies;
-    const { owners, isAnswering: isUp } = dependencies;
-    this.#routes = new LeaderRoutes({ ...dependencies, isUp, homesOf: (place) => owners.homesOf(place) });
+    const { owners, isResponding: isUp } = dependencies;
+    this.#routes = new LeaderRoutes({ ...dependencies, isUp, replicasOf: (place) => owners.replicasOf(place) });
     this.#silences = new Deadlines(dependencies.env, ({ key, route, sentMs }) => {
       // New requests now go to another owner. This one may have been begun.
-      if ((this.#answeredMs.get(route.node) ?? 0) < sentMs) this.#routes.failed(key, route);
+      if ((this.#respondedMs.get(route.node) ?? 0) < sentMs) this.#routes.failed(key, route);
     });
   }
 
-  carryOut(operation: KeyOperation): Promise<KeyResult> {
+  execute(operation: KeyOperation): Promise<KeyResult> {
     const { passedOn, request } = operation;
     if (passedOn !== undefined && !passedOn.relay) {
       const key = this.keyOf(operation.recordKey, operation.bucket.replication);
       return this.#leadHere(operation, key, passedOn.replaces).then(resultOfLeader);
     }
-    return request.change === undefined ? this.#carryOutRead(operation) : this.#findLeader(operation);
+    return request.change === undefined ? this.#executeRead(operation) : this.#findLeader(operation);
   }
 
-  async #carryOutRead(operation: KeyOperation): Promise<KeyResult> {
+  async #executeRead(operation: KeyOperation): Promise<KeyResult> {
     if (operation.isRepaired === true) {
       const { recordKey, bucket, deadlineMs } = operation;
       await this.tend(
@@ -157,7 +157,7 @@ export class KeyCoordinator implements KeyOperations {
     const partition = this.#deps.leaders.of(key);
     const lead = await partition.ready(replaces);
     if (!(lead instanceof Leadership)) return lead;
-    await partition.carryOut(lead, key, begin, deadlineMs);
+    await partition.execute(lead, key, begin, deadlineMs);
     return undefined;
   }
 
@@ -176,7 +176,7 @@ export class KeyCoordinator implements KeyOperations {
     return { kind: 'unchanged', state: read.state, report: this.#reportOf(read.acked) };
   }
 
-  #mayHaveExpired(key: AskedKey, state: AgreedRecord): boolean {
+  #mayHaveExpired(key: AskedKey, state: LinearizableRecord): boolean {
     if (!expires(state)) return false;
     const { env, records } = this.#deps;
     try {
@@ -244,7 +244,7 @@ export class KeyCoordinator implements KeyOperations {
       serveRequest(round, ledKey, request, leaders.clockOf(key));
     let served: ServedRequest;
     try {
-      served = await partition.carryOut(lead, key, serve, deadlineMs, progress);
+      served = await partition.execute(lead, key, serve, deadlineMs, progress);
     } catch (error) {
       storageFailed(error);
     }
@@ -306,16 +306,16 @@ export class KeyCoordinator implements KeyOperations {
     return new Promise((resolve) => {
       const passed: PassedOperation = { key, route, sentMs };
       this.#silences.add(passed, sentMs + silentMsMax);
-      const answered = (outcome: CallOutcome): void => {
-        const isExcused = timeoutMs < hurriedMsMax || (this.#answeredMs.get(node) ?? 0) > sentMs;
+      const responded = (outcome: CallOutcome): void => {
+        const isExcused = timeoutMs < hurriedMsMax || (this.#respondedMs.get(node) ?? 0) > sentMs;
         // A short call that timed out stays in `#silences`. Otherwise short calls alone would never reveal a dead leader.
         if (outcome.kind !== 'timed-out' || timeoutMs >= hurriedMsMax) this.#silences.delete(passed);
         const led = ledOf(outcome, isExcused);
-        if (outcome.kind === 'reply') this.#answeredMs.set(node, env.clock.monotonicMs());
+        if (outcome.kind === 'reply') this.#respondedMs.set(node, env.clock.monotonicMs());
         if (led.kind === 'led' && !route.relay) this.#routes.led(key, node);
         resolve(led);
       };
-      linkOf(node).call({ $case: 'leadKey', value }, timeoutMs, answered, layout.version);
+      linkOf(node).call({ $case: 'leadKey', value }, timeoutMs, responded, layout.version);
     });
   }
 
@@ -330,7 +330,7 @@ export class KeyCoordinator implements KeyOperations {
     if (isMajority(groups, isThere)) return;
     const lacking = groups.find((group) => !isMajority([group], isThere)) ?? [];
     const alive = lacking.filter(isThere).length;
-    const advice = this.#deps.recoveryAdvice?.(owners.homesOf(key)) ?? majorityAdvice;
+    const advice = this.#deps.recoveryAdvice?.(owners.replicasOf(key)) ?? majorityAdvice;
     const required = quorumOf(lacking.length);
     throw new OperationError({ kind: 'not-enough-replicas', required, alive, advice });
   }
@@ -369,16 +369,16 @@ export class KeyCoordinator implements KeyOperations {
     });
   }
 
-  #unknown({ recordKey, bucket, request }: KeyOperation, answered: number): OperationError {
+  #unknown({ recordKey, bucket, request }: KeyOperation, responded: number): OperationError {
     const { owners, isUp } = this.#deps;
-    const homes = owners.homesOf(this.keyOf(recordKey, bucket.replication));
+    const replicas = owners.replicasOf(this.keyOf(recordKey, bucket.replication));
     return new OperationError({
       kind: 'quorum-timeout',
       outcome: 'unknown',
       isIdKept: request.mark !== undefined,
-      required: quorumOf(homes.length),
-      alive: homes.filter(isUp).length,
-      answered,
+      required: quorumOf(replicas.length),
+      alive: replicas.filter(isUp).length,
+      answered: responded,
       failures: [],
     });
   }
@@ -408,7 +408,7 @@ function ledOf(outcome: CallOutcome, isExcused: boolean): Led<Uint8Array> {
       return { kind: outcome.sent ? 'lost' : 'refused', isExcused };
     case 'reply': {
       const { reply } = outcome;
-      if (reply.$case === 'keyLed') return ledAnswer(reply.value);
+      if (reply.$case === 'keyLed') return ledResponse(reply.value);
       if (reply.$case !== 'error') return { kind: 'lost' };
       const { kind } = reply.value;
       if (kind === ReplicaError_Kind.KIND_WRONG_LAYOUT) return { kind: 'misplaced' };
@@ -418,7 +418,7 @@ function ledOf(outcome: CallOutcome, isExcused: boolean): Led<Uint8Array> {
   }
 }
 
-function ledAnswer({ led, result, leader, round }: KeyLed): Led<Uint8Array> {
+function ledResponse({ led, result, leader, round }: KeyLed): Led<Uint8Array> {
   if (led) return { kind: 'led', result };
   return { kind: 'not-leading', leader: { node: leader === '' ? undefined : (leader as NodeId), round } };
 }

@@ -1,21 +1,21 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
-import { KeyUpkeep } from './key-maintenance.ts';
+import { KeyMaintenance } from './key-maintenance.ts';
 
 test('a record that cannot be mended now is not tried again and again', async () => {
   const env = new FakeEnv();
   const key = Uint8Array.of(1);
   /** The damage that was known at each attempt. */
   const tended: number[] = [];
-  const upkeep: KeyUpkeep = new KeyUpkeep({
+  const maintenance: KeyMaintenance = new KeyMaintenance({
     env,
     coordinator: {
-      tend: async (_recordKey, _replication, _begin, { damage }) => {
-        tended.push(damage);
+      tend: async (_recordKey, _replication, _begin, { damage: corruption }) => {
+        tended.push(corruption);
         // This node's own store has the record, and reports it to this node as the leader.
-        upkeep.damaged(key, 3);
-        upkeep.damaged(key, 3, { owner: 1, damage: 7 });
+        maintenance.damaged(key, 3);
+        maintenance.damaged(key, 3, { owner: 1, damage: 7 });
       },
       tendHere: () => expect.unreachable(),
       keyOf: () => expect.unreachable(),
@@ -28,11 +28,11 @@ test('a record that cannot be mended now is not tried again and again', async ()
     },
   });
   const settled = () => new Promise((resolve) => setImmediate(resolve));
-  upkeep.damaged(key, 3);
+  maintenance.damaged(key, 3);
   await settled();
   expect(tended).toEqual([0, 7]);
   env.advance(1_000);
-  upkeep.damaged(key, 3);
+  maintenance.damaged(key, 3);
   await settled();
   expect(tended).toEqual([0, 7, 0, 7]);
 });

@@ -2,7 +2,7 @@
 
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
-import type { AgreedRecord } from '../core/linearizable/linearizable-record.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import type { KeyRequest } from '../core/linearizable/key-request.ts';
 
 /** Another node has passed an operation on to this one, as the leader of the key. See `LeaderRoute`. */
@@ -49,12 +49,12 @@ export type KeyResult =
       readonly report: KeyReport;
     }
   /** The answer to a read, or the state in which a write was not allowed to happen. */
-  | { readonly kind: 'unchanged'; readonly state: AgreedRecord; readonly report: KeyReport }
+  | { readonly kind: 'unchanged'; readonly state: LinearizableRecord; readonly report: KeyReport }
   /** Another node carried out the operation. `result`: its encoded `kindred.v1.OperationResult`, an answer or an error. */
   | { readonly kind: 'forwarded'; readonly result: Uint8Array };
 
 /** What the services for clients need of linearizable keys. */
 export interface KeyOperations {
   /** Rejects with OperationError, and with NotLeadingError if another node has passed the operation on. */
-  carryOut(operation: KeyOperation): Promise<KeyResult>;
+  execute(operation: KeyOperation): Promise<KeyResult>;
 }

@@ -12,7 +12,7 @@ import type { Env } from '../env/env.ts';
 export interface LeaderRoutesDependencies {
   readonly env: Pick<Env, 'clock' | 'random'>;
   readonly self: NodeId;
-  readonly homesOf: (place: KeyPartition) => readonly NodeId[];
+  readonly replicasOf: (place: KeyPartition) => readonly NodeId[];
   readonly isUp: (node: NodeId) => boolean;
 }
 
@@ -63,7 +63,7 @@ export class LeaderRoutes {
 
   /** `undefined`: no owner can be reached. */
   to(place: KeyPartition): LeaderRoute | undefined {
-    const { homesOf, env } = this.#deps;
+    const { replicasOf, env } = this.#deps;
     const known = this.#known.get(place);
     const { leader, namedBy, round = 0 } = known ?? {};
     if (leader !== undefined && this.#isReachable(leader, place))
@@ -71,10 +71,10 @@ export class LeaderRoutes {
     // Otherwise two nodes that each reach other owners would take the lead from each other for ever.
     if (leader !== undefined && namedBy !== undefined && this.#isReachable(namedBy, place))
       return { node: namedBy, replaces: 0, relay: true, relayedRound: round };
-    const homes = homesOf(place).filter((node) => this.#deps.isUp(node) || node === this.#deps.self);
-    const better = homes.filter((node) => this.#isReachable(node, place));
-    const candidates = better.length > 0 ? better : homes;
-    const isAsUsual = candidates[0] === homesOf(place)[0];
+    const replicas = replicasOf(place).filter((node) => this.#deps.isUp(node) || node === this.#deps.self);
+    const better = replicas.filter((node) => this.#isReachable(node, place));
+    const candidates = better.length > 0 ? better : replicas;
+    const isAsUsual = candidates[0] === replicasOf(place)[0];
     const node = isAsUsual
       ? candidates[0]
       : candidates[Math.floor(env.random.fraction() * candidates.length)];

@@ -16,14 +16,14 @@ async function unsettledLeader(): Promise<LeadingNode> {
   const hold = holdingOwners();
   let isSlow = true;
   const leading = leadingNode({
-    others: (question) => {
-      const answer = hold(question);
-      return isSlow && question.kind === 'store' ? undefined : answer;
+    others: (query) => {
+      const response = hold(query);
+      return isSlow && query.kind === 'store' ? undefined : response;
     },
   });
   const recordKey = recordKeyOf('locks', Uint8Array.of(1));
   const failed = expect(
-    leading.coordinator.carryOut({ ...put, recordKey, deadlineMs: 100 }),
+    leading.coordinator.execute({ ...put, recordKey, deadlineMs: 100 }),
   ).rejects.toThrow();
   await tick();
   leading.env.advance(100);
@@ -55,7 +55,7 @@ test('a leader goes on when it waits for its slowest owner alone', async () => {
     // Of the two others only one answers when the key is compared.
     others: ({ kind }) => (kind === 'show' && ++asked % 2 === 0 ? undefined : done),
   });
-  await coordinator.carryOut(put);
+  await coordinator.execute(put);
   asked = 0;
   const tended = coordinator.tendHere(coordinator.keyOf(put.recordKey, 3), 0, repairRecord, 5_000);
   await tick();

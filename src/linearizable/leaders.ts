@@ -18,7 +18,7 @@ export interface LeadersDependencies extends Omit<PartitionLeadParts, 'onWaiting
 /** How often a leader checks whether it still reaches a majority. */
 const watchMs = majorityMsMax / 4;
 /** How often partitions are given back to their first owners, and keys are settled whose writers have given up. */
-const tidyMs = 60_000;
+const cleanupMs = 60_000;
 /** How long a leader that ends its round waits for requests that have begun. */
 export const quietMsMax = 100;
 
@@ -28,7 +28,7 @@ export class Leaders {
   readonly #partitions = new PartitionTable<PartitionLead>();
   #waiting: PartitionLead[] = [];
   #watchTimer: Timer | undefined;
-  #tidyTimer: Timer | undefined;
+  #cleanupTimer: Timer | undefined;
   #closed = false;
 
   constructor(dependencies: LeadersDependencies) {
@@ -44,7 +44,7 @@ export class Leaders {
       // A new object, because `place` may be that of a key.
       lead = new PartitionLead(this.#parts, { replication: place.replication, partition: place.partition });
       this.#partitions.set(place, lead);
-      this.#tidyTimer ??= this.#deps.env.timers.every(tidyMs, () => {
+      this.#cleanupTimer ??= this.#deps.env.timers.every(cleanupMs, () => {
         this.#settle();
         this.#handBack();
       });
@@ -89,7 +89,7 @@ export class Leaders {
   close(): void {
     this.#closed = true;
     this.#watchTimer?.cancel();
-    this.#tidyTimer?.cancel();
+    this.#cleanupTimer?.cancel();
   }
 
   #watch(lead: PartitionLead): void {
@@ -114,7 +114,7 @@ export class Leaders {
     const { owners, self, isUp } = this.#deps;
     for (const lead of this.#partitions.values()) {
       if (lead.present === undefined) continue;
-      const [first] = owners.homesOf(lead.place);
+      const [first] = owners.replicasOf(lead.place);
       if (first !== undefined && first !== self && isUp(first))
         void lead.endQuietly('handed-back', quietMsMax);
     }

@@ -4,9 +4,9 @@ import type { Queued } from '../core/coordinator/write-outcome.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type {
   AskedKey,
-  OwnerQuestion,
+  OwnerQuery,
   OwnerReply,
-  PromiseQuestion,
+  PromiseQuery,
 } from '../core/linearizable/owner-query.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 
@@ -14,10 +14,10 @@ import { SharedWait } from '../core/shared-wait.ts';
 export interface AskedOwner {
   readonly key: AskedKey;
   readonly store: number;
-  readonly question: OwnerQuestion | PromiseQuestion;
+  readonly query: OwnerQuery | PromiseQuery;
 }
 
-export type AskedAnswer =
+export type AskedResponse =
   | OwnerReply
   /** The owner serves by another cluster map. It did nothing. */
   | { readonly kind: 'wrong-layout' }
@@ -28,17 +28,17 @@ export type AskedAnswer =
 
 export interface OwnerClient {
   /** `done` is called once, possibly before this returns. `placedBy`: the number of the map by which the owners were found. */
-  ask(asked: AskedOwner, timeoutMs: number, done: (answer: AskedAnswer) => void, placedBy: number): void;
+  ask(asked: AskedOwner, timeoutMs: number, done: (response: AskedResponse) => void, placedBy: number): void;
 }
 
 /** This node's own store. All methods throw EngineError. */
 export interface OwnRecords {
-  promise(place: KeyPartition, question: PromiseQuestion): Queued<OwnerReply>;
-  answer(key: AskedKey, question: OwnerQuestion): Queued<OwnerReply>;
+  promise(place: KeyPartition, query: PromiseQuery): Queued<OwnerReply>;
+  response(key: AskedKey, query: OwnerQuery): Queued<OwnerReply>;
 }
 
-const wrongLayout: AskedAnswer = { kind: 'wrong-layout' };
-const lost: AskedAnswer = { kind: 'unanswered', isSent: true };
+const wrongLayout: AskedResponse = { kind: 'wrong-layout' };
+const lost: AskedResponse = { kind: 'unanswered', isSent: true };
 
 export interface OwnOwnerDependencies {
   readonly records: OwnRecords;
@@ -54,18 +54,18 @@ export interface OwnOwnerDependencies {
 export class OwnOwner implements OwnerClient {
   readonly #deps: OwnOwnerDependencies;
   readonly #storing = new SharedWait<{
-    readonly done: (answer: AskedAnswer) => void;
-    readonly answer: AskedAnswer;
-  }>(({ done, answer }, error) => done(error === undefined ? answer : lost));
+    readonly done: (response: AskedResponse) => void;
+    readonly response: AskedResponse;
+  }>(({ done, response }, error) => done(error === undefined ? response : lost));
 
   constructor(dependencies: OwnOwnerDependencies) {
     this.#deps = dependencies;
   }
 
   ask(
-    { key, store, question }: AskedOwner,
+    { key, store, query }: AskedOwner,
     _timeoutMs: number,
-    done: (answer: AskedAnswer) => void,
+    done: (response: AskedResponse) => void,
     placedBy: number,
   ): void {
     const { records, serving, isStorageFailure } = this.#deps;
@@ -75,13 +75,13 @@ export class OwnOwner implements OwnerClient {
     }
     let queued: Queued<OwnerReply>;
     try {
-      queued = question.kind === 'promise' ? records.promise(key, question) : records.answer(key, question);
+      queued = query.kind === 'promise' ? records.promise(key, query) : records.response(key, query);
     } catch (error) {
       if (!isStorageFailure(error)) throw error;
       done(lost);
       return;
     }
     if (queued.stored === undefined) done(queued.outcome);
-    else this.#storing.add(queued.stored, { done, answer: queued.outcome });
+    else this.#storing.add(queued.stored, { done, response: queued.outcome });
   }
 }

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { leadingNode, putOperation } from '../../test/support/services/leading-node.ts';
-import { OwnersQuestion, type Shown } from './owners-query.ts';
+import { OwnersQuery, type Shown } from './owners-query.ts';
 
 const stamps = { stamp: 1, revision: 1 };
 
@@ -15,15 +15,15 @@ async function ask(needs: 'remove' | 'write'): Promise<{ readonly shown: Shown; 
   });
   const key = coordinator.keyOf(putOperation.recordKey, 3);
   const groups = parts.owners.groupsOf(key);
-  const question =
+  const query =
     needs === 'remove'
       ? ({ kind: needs, round: 1, ...stamps } as const)
       : ({ kind: 'show', round: 1, isStampEnough: true } as const);
   const ignore = (): void => {};
-  const options = { key, groups, needs, questionOf: () => question, deadlineMs: 1_000 };
-  const listeners = { onRefused: ignore, onDamaged: ignore, onOwnFailure: ignore };
+  const options = { key, groups, needs, queryOf: () => query, deadlineMs: 1_000 };
+  const listeners = { onRejected: ignore, onCorrupt: ignore, onOwnFailure: ignore };
   const shown = await new Promise<Shown>((resolve) => {
-    new OwnersQuestion(parts, { ...options, ...listeners }, resolve).start();
+    new OwnersQuery(parts, { ...options, ...listeners }, resolve).start();
   });
   return { shown, asked };
 }

@@ -2,8 +2,8 @@
 
 import { MalformedError } from '../core/binary.ts';
 import type { NodeId } from '../core/identity.ts';
-import { decodeAgreedRecord } from '../core/linearizable/linearizable-record-codec.ts';
-import { hasEnough, type OwnersCall, type ReportedDamage } from '../core/linearizable/asking.ts';
+import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import { hasEnough, type OwnersCall, type ReportedCorruption } from '../core/linearizable/asking.ts';
 import { allOwners, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import type { Leader } from '../core/linearizable/partition-promise.ts';
@@ -11,10 +11,10 @@ import type { ShownState } from '../core/linearizable/shown-state.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Deadlines } from '../env/deadlines.ts';
 import type { Clock } from '../env/env.ts';
-import type { AskedAnswer, AskedOwner, OwnerClient } from './owner-client.ts';
+import type { AskedResponse, AskedOwner, OwnerClient } from './owner-client.ts';
 import { areSameGroups, type VotingOwners } from './voting-owners.ts';
 
-export interface OwnersQuestionParts {
+export interface OwnersQueryParts {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly owners: VotingOwners;
@@ -26,20 +26,20 @@ export interface OwnersQuestionParts {
     /** Resolves when this node serves by a map with this number or a greater one. */
     reached(number: number): Promise<void>;
   };
-  readonly questions: Deadlines<OwnersQuestion>;
+  readonly queries: Deadlines<OwnersQuery>;
 }
 
-export interface OwnersQuestionOptions {
+export interface OwnersQueryOptions {
   readonly key: AskedKey;
   /** The owners that are asked. The question ends when the partition gets other owners. */
   readonly groups: OwnerGroups;
   /** Which answers are enough: see `hasEnough`. */
   readonly needs: Exclude<OwnersCall['kind'], 'wait'>;
-  readonly questionOf: (store: number) => AskedOwner['question'];
+  readonly queryOf: (store: number) => AskedOwner['query'];
   readonly deadlineMs: number;
   /** Called when an owner refuses because it has promised this greater round. May also be called after the end. */
-  readonly onRefused: (round: number, leader: Leader | undefined, owner: number) => void;
-  readonly onDamaged: (damage: ReportedDamage) => void;
+  readonly onRejected: (round: number, leader: Leader | undefined, owner: number) => void;
+  readonly onCorrupt: (corruption: ReportedCorruption) => void;
   /**
    * Called when this node's own store has not done what it was asked. If that is known in time, the call comes before the others
    * are asked.
@@ -50,11 +50,11 @@ export interface OwnersQuestionOptions {
 /** `undefined`: the answers were not enough, or came too late. */
 export type Shown = readonly ShownState[] | undefined;
 
-export class OwnersQuestion {
-  readonly #parts: OwnersQuestionParts;
-  readonly #options: OwnersQuestionOptions;
+export class OwnersQuery {
+  readonly #parts: OwnersQueryParts;
+  readonly #options: OwnersQueryOptions;
   /** Arrays, because two Sets cost more than the few owners in them. An owner may be in `#reached` twice. */
-  readonly #answered: number[] = [];
+  readonly #responded: number[] = [];
   readonly #reached: number[] = [];
   readonly #shown: ShownState[] = [];
   #done: ((shown: Shown) => void) | undefined;
@@ -62,15 +62,15 @@ export class OwnersQuestion {
   #open = 1;
 
   /** `done` is called once, possibly before `start` returns. */
-  constructor(parts: OwnersQuestionParts, options: OwnersQuestionOptions, done: (shown: Shown) => void) {
+  constructor(parts: OwnersQueryParts, options: OwnersQueryOptions, done: (shown: Shown) => void) {
     this.#parts = parts;
     this.#options = options;
     this.#done = done;
   }
 
   /** Owners that have done what they were asked. */
-  get answers(): number {
-    return this.#answered.length;
+  get responses(): number {
+    return this.#responded.length;
   }
 
   /** Whether a majority has answered, be it that they could not do what they were asked. */
@@ -79,9 +79,9 @@ export class OwnersQuestion {
   }
 
   start(): void {
-    const { owners, self, questions } = this.#parts;
+    const { owners, self, queries } = this.#parts;
     const { groups, deadlineMs } = this.#options;
-    questions.add(this, deadlineMs);
+    queries.add(this, deadlineMs);
     const stores = allOwners(groups);
     for (const store of stores) if (owners.nodeOf(store) === self) this.#ask(store, self);
     for (const store of stores) {
@@ -98,27 +98,27 @@ export class OwnersQuestion {
 
   #ask(store: number, node: NodeId): void {
     const { clientOf, layout, clock } = this.#parts;
-    const { key, questionOf, deadlineMs } = this.#options;
+    const { key, queryOf, deadlineMs } = this.#options;
     this.#open++;
     const { version } = layout;
     const timeoutMs = Math.max(1, deadlineMs - clock.monotonicMs());
-    const asked = { key, store, question: questionOf(store) };
-    clientOf(node).ask(asked, timeoutMs, (answer) => this.#hear(store, node, answer, version), version);
+    const asked = { key, store, query: queryOf(store) };
+    clientOf(node).ask(asked, timeoutMs, (response) => this.#hear(store, node, response, version), version);
   }
 
-  #hear(store: number, node: NodeId, answer: AskedAnswer, placedBy: number): void {
-    const { onRefused, onDamaged, onOwnFailure, needs } = this.#options;
-    if (answer.kind === 'done' || answer.kind === 'damaged' || answer.kind === 'busy')
+  #hear(store: number, node: NodeId, response: AskedResponse, placedBy: number): void {
+    const { onRejected, onCorrupt, onOwnFailure, needs } = this.#options;
+    if (response.kind === 'done' || response.kind === 'damaged' || response.kind === 'busy')
       this.#reached.push(store);
-    switch (answer.kind) {
+    switch (response.kind) {
       case 'done':
-        this.#count(store, answer);
+        this.#count(store, response);
         break;
       case 'refused':
-        onRefused(answer.round, answer.leader, store);
+        onRejected(response.round, response.leader, store);
         break;
       case 'damaged':
-        onDamaged({ owner: store, damage: answer.damage });
+        onCorrupt({ owner: store, damage: response.damage });
         // The owner's vote counts all the same.
         if (needs === 'confirm') this.#count(store, { stamp: 0, floor: 0, record: undefined });
         break;
@@ -152,20 +152,20 @@ export class OwnersQuestion {
 
   #count(
     owner: number,
-    { stamp, floor, record }: Omit<Extract<AskedAnswer, { kind: 'done' }>, 'kind'>,
+    { stamp, floor, record }: Omit<Extract<AskedResponse, { kind: 'done' }>, 'kind'>,
   ): void {
-    if (this.#answered.includes(owner)) return;
+    if (this.#responded.includes(owner)) return;
     try {
       // The sender has checked the record when it was read, but it may have been damaged on its way.
-      const decoded = record && decodeAgreedRecord(record, crc32);
+      const decoded = record && decodeLinearizableRecord(record, crc32);
       this.#shown.push({ owner, stamp, floor, record: decoded });
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
       return;
     }
-    this.#answered.push(owner);
+    this.#responded.push(owner);
     const { needs, groups } = this.#options;
-    if (this.#done !== undefined && hasEnough(needs, groups, (store) => this.#answered.includes(store)))
+    if (this.#done !== undefined && hasEnough(needs, groups, (store) => this.#responded.includes(store)))
       this.#end(this.#shown);
   }
 
@@ -178,7 +178,7 @@ export class OwnersQuestion {
     const done = this.#done;
     if (done === undefined) return;
     this.#done = undefined;
-    this.#parts.questions.delete(this);
+    this.#parts.queries.delete(this);
     done(shown);
   }
 }

@@ -5,9 +5,9 @@
 
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
-import type { AgreedRecord } from '../core/linearizable/linearizable-record.ts';
-import { encodeAgreedRecord } from '../core/linearizable/linearizable-record-codec.ts';
-import type { Asking, OwnersCall, ReportedDamage } from '../core/linearizable/asking.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import type { Asking, OwnersCall, ReportedCorruption } from '../core/linearizable/asking.ts';
 import type { Leadership, LedKey } from '../core/linearizable/leadership.ts';
 import type { KnownLeader } from '../core/linearizable/not-leading.ts';
 import { isMajority } from '../core/linearizable/owner-groups.ts';
@@ -15,10 +15,10 @@ import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
 import { crc32 } from '../env/crc32.ts';
 import { bytesOfName, nameOf } from '../env/key-name.ts';
-import { Candidacy, type CandidacyParts, type Question } from './candidacy.ts';
+import { Candidacy, type CandidacyParts, type Query } from './candidacy.ts';
 import type { KeyWaits } from './key-waits.ts';
 import type { AskedOwner } from './owner-client.ts';
-import { OwnersQuestion, type OwnersQuestionParts, type Shown } from './owners-query.ts';
+import { OwnersQuery, type OwnersQueryParts, type Shown } from './owners-query.ts';
 import { areSameGroups } from './voting-owners.ts';
 
 /** Why this node no longer leads a partition. */
@@ -37,18 +37,18 @@ export type LeadEnd =
   /** This node's own store did not take a write, or has too much to store. */
   | 'own-disk';
 
-export interface PartitionLeadParts extends OwnersQuestionParts, CandidacyParts {
+export interface PartitionLeadParts extends OwnersQueryParts, CandidacyParts {
   readonly records: {
-    /** See `AgreedRecords.own`. Throws EngineError. */
-    own(key: AskedKey): AgreedRecord | undefined;
-    /** See `AgreedRecords.ageMs`. Throws EngineError. */
-    ageMs(key: AskedKey, record: AgreedRecord): number | undefined;
+    /** See `LinearizableRecords.own`. Throws EngineError. */
+    own(key: AskedKey): LinearizableRecord | undefined;
+    /** See `LinearizableRecords.ageMs`. Throws EngineError. */
+    ageMs(key: AskedKey, record: LinearizableRecord): number | undefined;
   };
   /** Whether so much is waiting for this node's disk, or missing on it, that another node should lead. */
   readonly isDiskBehind: () => boolean;
   readonly waits: KeyWaits;
   /** Called when an owner that was asked for a record has a damaged one. */
-  readonly onDamaged: (key: AskedKey, damage: ReportedDamage) => void;
+  readonly onCorrupt: (key: AskedKey, corruption: ReportedCorruption) => void;
   /** Called when a question waits for a majority. Then `watch` has to be called regularly, until it returns false. */
   readonly onWaiting: (lead: PartitionLead) => void;
   readonly onTaken: () => void;
@@ -61,7 +61,7 @@ export interface PartitionLeadParts extends OwnersQuestionParts, CandidacyParts 
 export interface RequestProgress {
   /** The owners that had done what they were asked when that was enough. */
   acked: number;
-  /** See `OwnersQuestion`. */
+  /** See `OwnersQuery`. */
   hasReachedMajority: boolean;
 }
 
@@ -155,7 +155,7 @@ export class PartitionLead {
 
   #take(): Promise<Leadership | undefined> {
     return this.#candidacy.take(
-      (question, done) => this.#ask(question, done),
+      (query, done) => this.#ask(query, done),
       (lead) => {
         this.#lead = lead;
         this.#takenMs = this.#parts.clock.monotonicMs();
@@ -169,7 +169,7 @@ export class PartitionLead {
    * Does something for a key in this round. The result of `begin` says whether that was possible. Rejects with what `begin`
    * throws.
    */
-  carryOut<Result>(
+  execute<Result>(
     lead: Leadership,
     key: AskedKey,
     begin: (lead: Leadership, led: LedKey) => Asking<Result>,
@@ -201,13 +201,13 @@ export class PartitionLead {
           return;
         }
         const call = step.value;
-        const answered = (answers: Shown): void => {
+        const responded = (responses: Shown): void => {
           const { acked } = progress;
-          goOn(answers);
+          goOn(responses);
           if (call.kind === 'write') this.#parts.waits.ended(led, call.record.stamp, acked);
         };
-        if (this.present !== lead) answered(undefined);
-        else this.#carryOut({ lead, key, led, deadlineMs, progress }, call, answered);
+        if (this.present !== lead) responded(undefined);
+        else this.#execute({ lead, key, led, deadlineMs, progress }, call, responded);
       };
       goOn(undefined);
     });
@@ -270,12 +270,12 @@ export class PartitionLead {
   }
 
   #ask(
-    { key, groups, needs, questionOf, deadlineMs, onRefused }: Question,
+    { key, groups, needs, queryOf, deadlineMs, onRejected }: Query,
     done: (shown: Shown) => void,
     progress?: RequestProgress,
   ): void {
     const lead = this.#lead;
-    const { clock, onDamaged, onWaiting } = this.#parts;
+    const { clock, onCorrupt, onWaiting } = this.#parts;
     // The others wait for every single owner, and one that is slow says nothing about the majority.
     const needsMajority = needs !== 'compare' && needs !== 'remove';
     if (needsMajority) this.#waiting++;
@@ -284,19 +284,19 @@ export class PartitionLead {
       if (!this.#isWatched) onWaiting(this);
       this.#isWatched = true;
     }
-    const asked = new OwnersQuestion(
+    const asked = new OwnersQuery(
       this.#parts,
       {
         key,
         groups,
         needs,
-        questionOf,
+        queryOf,
         deadlineMs,
-        onRefused: (round, leader, owner) => {
-          this.#refused(round, leader);
-          onRefused?.(round, leader, owner);
+        onRejected: (round, leader, owner) => {
+          this.#rejected(round, leader);
+          onRejected?.(round, leader, owner);
         },
-        onDamaged: (damage) => onDamaged(key, damage),
+        onCorrupt: (corruption) => onCorrupt(key, corruption),
         onOwnFailure: () => {
           // This node's own store no longer holds the newest state of the round, and requests would start from it.
           if (needs === 'write' && lead !== undefined && this.#lead === lead) this.#resign('own-disk');
@@ -306,7 +306,7 @@ export class PartitionLead {
         if (needsMajority) this.#waiting--;
         if (shown !== undefined) this.#waitingSinceMs = clock.monotonicMs();
         if (progress !== undefined) {
-          progress.acked = asked.answers;
+          progress.acked = asked.responses;
           progress.hasReachedMajority = asked.hasReachedMajority;
         }
         done(shown);
@@ -315,12 +315,12 @@ export class PartitionLead {
     asked.start();
   }
 
-  #refused(round: number, leader: Leader | undefined): void {
+  #rejected(round: number, leader: Leader | undefined): void {
     this.#candidacy.heard(round, leader);
     if (this.#lead !== undefined && this.#lead.round < round) this.#end('outbid');
   }
 
-  #carryOut(work: LedWork, call: OwnersCall, goOn: (shown: Shown) => void): void {
+  #execute(work: LedWork, call: OwnersCall, goOn: (shown: Shown) => void): void {
     const { lead, led, key, deadlineMs, progress } = work;
     if (call.kind === 'wait') {
       this.#parts.waits.add(led, call.stamp, deadlineMs, (acked) => {
@@ -338,14 +338,14 @@ export class PartitionLead {
       }
       // This node's own store has to take each record first, and it takes none while a newer map is being stored.
       void layout.reached(layout.version + 1).then(() => {
-        if (this.present === lead) this.#carryOut(work, call, goOn);
+        if (this.present === lead) this.#execute(work, call, goOn);
         else goOn(undefined);
       });
       return;
     }
-    const question = questionsOf(call, lead.round);
+    const query = queriesOf(call, lead.round);
     this.#ask(
-      { key, groups: lead.groups, needs: call.kind, questionOf: question, deadlineMs },
+      { key, groups: lead.groups, needs: call.kind, queryOf: query, deadlineMs },
       (shown) => {
         // What a majority has taken is decided, even if the round has ended since.
         goOn(call.kind === 'write' || this.present === lead ? shown : undefined);
@@ -364,10 +364,10 @@ interface LedWork {
 }
 
 /** The questions to the individual stores for one call of a leader. */
-function questionsOf(
+function queriesOf(
   call: Exclude<OwnersCall, { readonly kind: 'wait' }>,
   round: number,
-): (store: number) => AskedOwner['question'] {
+): (store: number) => AskedOwner['query'] {
   switch (call.kind) {
     case 'read':
       return () => ({ kind: 'show', round, isStampEnough: false });
@@ -376,7 +376,7 @@ function questionsOf(
       return () => ({ kind: 'show', round, isStampEnough: true });
     case 'write': {
       const { mends } = call;
-      const record = encodeAgreedRecord(call.record, crc32);
+      const record = encodeLinearizableRecord(call.record, crc32);
       return (store) => ({ kind: 'store', record, mends: mends?.owner === store ? mends.damage : 0 });
     }
     case 'remove': {

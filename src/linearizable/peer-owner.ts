@@ -3,7 +3,7 @@
 import { MalformedError } from '../core/binary.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { copiesMax } from '../core/layout/owner-class.ts';
-import type { OwnerQuestion, OwnerReply, PromiseQuestion } from '../core/linearizable/owner-query.ts';
+import type { OwnerQuery, OwnerReply, PromiseQuery } from '../core/linearizable/owner-query.ts';
 import type { Leader } from '../core/linearizable/partition-promise.ts';
 import {
   type AskOwner,
@@ -15,7 +15,7 @@ import {
 import type { CallOutcome, ReplyBody } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
-import type { AskedAnswer, AskedOwner, OwnerClient, OwnRecords } from './owner-client.ts';
+import type { AskedResponse, AskedOwner, OwnerClient, OwnRecords } from './owner-client.ts';
 
 const nothing = new Uint8Array(0);
 
@@ -26,9 +26,9 @@ export class PeerOwner implements OwnerClient {
     this.#link = link;
   }
 
-  ask(asked: AskedOwner, timeoutMs: number, done: (answer: AskedAnswer) => void, placedBy: number): void {
+  ask(asked: AskedOwner, timeoutMs: number, done: (response: AskedResponse) => void, placedBy: number): void {
     const call = { $case: 'askOwner', value: callOf(asked) } as const;
-    this.#link.call(call, timeoutMs, (outcome) => done(answerOf(outcome)), placedBy);
+    this.#link.call(call, timeoutMs, (outcome) => done(responseOf(outcome)), placedBy);
   }
 }
 
@@ -49,30 +49,30 @@ const unsaid: AskOwner = {
   leaderProcess: 0,
 };
 
-function callOf({ key: { recordKey: key, replication, partition }, store, question }: AskedOwner): AskOwner {
-  switch (question.kind) {
+function callOf({ key: { recordKey: key, replication, partition }, store, query }: AskedOwner): AskOwner {
+  switch (query.kind) {
     case 'promise': {
-      const { round, leader } = question;
+      const { round, leader } = query;
       const asked = { store, round, replication, partition };
       const whose = { leaderStore: leader.store, leaderProcess: leader.process };
       return { ...unsaid, ...asked, ...whose, step: AskOwner_Step.STEP_PROMISE };
     }
     case 'show': {
-      const { round, isStampEnough: stampOnly } = question;
+      const { round, isStampEnough: stampOnly } = query;
       return { ...unsaid, step: AskOwner_Step.STEP_SHOW, store, key, round, stampOnly };
     }
     case 'store': {
-      const { record, mends } = question;
+      const { record, mends } = query;
       return { ...unsaid, step: AskOwner_Step.STEP_STORE, store, key, record, mends };
     }
     case 'remove': {
-      const { round, stamp, revision } = question;
+      const { round, stamp, revision } = query;
       return { ...unsaid, step: AskOwner_Step.STEP_REMOVE, store, key, round, stamp, revision };
     }
   }
 }
 
-function answerOf(outcome: CallOutcome): AskedAnswer {
+function responseOf(outcome: CallOutcome): AskedResponse {
   switch (outcome.kind) {
     case 'not-sent': {
       const isConnected = outcome.reason !== 'closed' && outcome.reason !== 'not-connected';
@@ -94,15 +94,15 @@ function answerOf(outcome: CallOutcome): AskedAnswer {
   }
 }
 
-function replyOf(answer: OwnerAnswer): AskedAnswer {
-  const { kind, stamp, record, floor, round, damage } = answer;
+function replyOf(response: OwnerAnswer): AskedResponse {
+  const { kind, stamp, record, floor, round, damage: corruption } = response;
   switch (kind) {
     case OwnerAnswer_Kind.KIND_DONE:
       return { kind: 'done', stamp, floor, record: record.length === 0 ? undefined : record };
     case OwnerAnswer_Kind.KIND_REFUSED:
-      return { kind: 'refused', round, leader: leaderOf(answer) };
+      return { kind: 'refused', round, leader: leaderOf(response) };
     case OwnerAnswer_Kind.KIND_DAMAGED:
-      return { kind: 'damaged', damage };
+      return { kind: 'damaged', damage: corruption };
     case OwnerAnswer_Kind.KIND_OTHER_STORE:
       return { kind: 'other-store' };
     default:
@@ -132,7 +132,7 @@ export interface OwnerCallsDependencies {
   readonly partitions: number;
 }
 
-const unsaidAnswer: OwnerAnswer = {
+const unsaidResponse: OwnerAnswer = {
   kind: OwnerAnswer_Kind.KIND_UNSPECIFIED,
   stamp: 0,
   record: nothing,
@@ -150,21 +150,21 @@ export function ownerCalls(deps: OwnerCallsDependencies): Required<Pick<PeerCall
       const isReader = call.step === AskOwner_Step.STEP_SHOW && call.round === 0;
       if (call.store !== deps.store || (!isReader && deps.abstains?.() === true))
         return wired({ kind: 'other-store' });
-      const question = questionOf(call, deps.partitions);
+      const query = queryOf(call, deps.partitions);
       const { outcome, stored } =
-        question.kind === 'promise'
+        query.kind === 'promise'
           ? records.promise(
               { replication: call.replication, partition: call.partition as PartitionId },
-              question,
+              query,
             )
-          : records.answer(placeOf(call.key), question);
+          : records.response(placeOf(call.key), query);
       const reply = wired(outcome);
       return stored === undefined ? reply : { reply, after: stored };
     },
   };
 }
 
-function questionOf(call: AskOwner, partitions: number): OwnerQuestion | PromiseQuestion {
+function queryOf(call: AskOwner, partitions: number): OwnerQuery | PromiseQuery {
   const { step, round, record, mends, stamp, revision } = call;
   switch (step) {
     case AskOwner_Step.STEP_PROMISE: {
@@ -185,23 +185,23 @@ function questionOf(call: AskOwner, partitions: number): OwnerQuestion | Promise
 }
 
 function wired(reply: OwnerReply): ReplyBody {
-  return { $case: 'ownerAnswer', value: answerMessage(reply) };
+  return { $case: 'ownerAnswer', value: responseMessage(reply) };
 }
 
-function answerMessage(reply: OwnerReply): OwnerAnswer {
+function responseMessage(reply: OwnerReply): OwnerAnswer {
   switch (reply.kind) {
     case 'done': {
       const { stamp, floor, record = nothing } = reply;
-      return { ...unsaidAnswer, kind: OwnerAnswer_Kind.KIND_DONE, stamp, floor, record };
+      return { ...unsaidResponse, kind: OwnerAnswer_Kind.KIND_DONE, stamp, floor, record };
     }
     case 'refused': {
       const { round, leader } = reply;
       const whose = { leaderStore: leader?.store ?? 0, leaderProcess: leader?.process ?? 0 };
-      return { ...unsaidAnswer, kind: OwnerAnswer_Kind.KIND_REFUSED, round, ...whose };
+      return { ...unsaidResponse, kind: OwnerAnswer_Kind.KIND_REFUSED, round, ...whose };
     }
     case 'damaged':
-      return { ...unsaidAnswer, kind: OwnerAnswer_Kind.KIND_DAMAGED, damage: reply.damage };
+      return { ...unsaidResponse, kind: OwnerAnswer_Kind.KIND_DAMAGED, damage: reply.damage };
     case 'other-store':
-      return { ...unsaidAnswer, kind: OwnerAnswer_Kind.KIND_OTHER_STORE };
+      return { ...unsaidResponse, kind: OwnerAnswer_Kind.KIND_OTHER_STORE };
   }
 }

@@ -6,23 +6,23 @@
 
 import { MalformedError } from '../core/binary.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { AgreedRecord } from '../core/linearizable/linearizable-record.ts';
-import { decodeAgreedRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { allOwners, isMajority } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import { newestOf, type ShownState, stateOf } from '../core/linearizable/shown-state.ts';
 import { crc32 } from '../env/crc32.ts';
-import type { AskedAnswer } from './owner-client.ts';
-import type { OwnersQuestionParts } from './owners-query.ts';
+import type { AskedResponse } from './owner-client.ts';
+import type { OwnersQueryParts } from './owners-query.ts';
 
 export interface QuorumReadParts
-  extends Pick<OwnersQuestionParts, 'self' | 'clock' | 'owners' | 'clientOf' | 'layout'> {
+  extends Pick<OwnersQueryParts, 'self' | 'clock' | 'owners' | 'clientOf' | 'layout'> {
   readonly isUp: (node: NodeId) => boolean;
   readonly latencyMs: (node: NodeId) => number;
 }
 
 export interface QuorumRead {
-  readonly state: AgreedRecord;
+  readonly state: LinearizableRecord;
   readonly acked: number;
 }
 
@@ -53,8 +53,8 @@ export function readQuorum(
   const { version } = layout;
   return new Promise((resolve) => {
     const shown: ShownState[] = [];
-    const hear = (owner: number, answer: AskedAnswer): void => {
-      const state = answer.kind === 'done' ? shownState(owner, answer) : undefined;
+    const hear = (owner: number, response: AskedResponse): void => {
+      const state = response.kind === 'done' ? shownState(owner, response) : undefined;
       if (state === undefined) {
         resolve(undefined);
         return;
@@ -64,23 +64,23 @@ export function readQuorum(
       const newest = newestOf(groups, shown);
       const found = stateOf(newest, shown);
       const isEnough =
-        newest.isAgreed || (seenRevision !== undefined && (found?.revision ?? 0) >= seenRevision);
+        newest.isLinearizable || (seenRevision !== undefined && (found?.revision ?? 0) >= seenRevision);
       resolve(found && isEnough ? { state: found, acked: count } : undefined);
     };
     for (const [at, { store, node }] of nearest.slice(0, count).entries()) {
       const isStampEnough = at > 0 && seenRevision === undefined;
-      const question = { kind: 'show', round: 0, isStampEnough } as const;
-      clientOf(node).ask({ key, store, question }, timeoutMs, (answer) => hear(store, answer), version);
+      const query = { kind: 'show', round: 0, isStampEnough } as const;
+      clientOf(node).ask({ key, store, query }, timeoutMs, (response) => hear(store, response), version);
     }
   });
 }
 
 function shownState(
   owner: number,
-  { stamp, floor, record }: Extract<AskedAnswer, { readonly kind: 'done' }>,
+  { stamp, floor, record }: Extract<AskedResponse, { readonly kind: 'done' }>,
 ): ShownState | undefined {
   try {
-    return { owner, stamp, floor, record: record && decodeAgreedRecord(record, crc32) };
+    return { owner, stamp, floor, record: record && decodeLinearizableRecord(record, crc32) };
   } catch (error) {
     if (!(error instanceof MalformedError)) throw error;
     return undefined;

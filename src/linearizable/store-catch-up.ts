@@ -9,7 +9,7 @@ import type { NodeId } from '../core/identity.ts';
 import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 
-export interface LevelStoreDependencies {
+export interface StoreCatchUpDependencies {
   readonly self: NodeId;
   /** The replica id of this node's store. */
   readonly store: number;
@@ -22,13 +22,13 @@ export interface LevelStoreDependencies {
   readonly storeOf: (node: NodeId) => number | undefined;
 }
 
-export class LevelStore {
-  readonly #deps: LevelStoreDependencies;
+export class StoreCatchUp {
+  readonly #deps: StoreCatchUpDependencies;
   #mapNumber = 0;
   /** The stores that were made equal with this one, by number of copies and node. */
   readonly #equal = new Map<string, number | undefined>();
 
-  constructor(dependencies: LevelStoreDependencies) {
+  constructor(dependencies: StoreCatchUpDependencies) {
     this.#deps = dependencies;
   }
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
-import { StoreRefill } from './store-rebuild.ts';
+import { StoreRebuild } from './store-rebuild.ts';
 
 function refilling(isEmpty: boolean) {
   const env = new FakeEnv();
@@ -12,7 +12,7 @@ function refilling(isEmpty: boolean) {
     compared: [] as NodeId[],
     errors: [] as unknown[],
   };
-  const refill = new StoreRefill(
+  const refill = new StoreRebuild(
     {
       env,
       isAwaitingVote: () => seen.isAwaitingVote,

@@ -11,7 +11,7 @@
 import type { NodeId } from '../core/identity.ts';
 import type { Env, Timer } from '../env/env.ts';
 
-export interface StoreRefillDependencies {
+export interface StoreRebuildDependencies {
   readonly env: Pick<Env, 'timers'>;
   /** Whether the present map names this store as the successor of a lost one. */
   readonly isAwaitingVote: () => boolean;
@@ -29,15 +29,15 @@ const compareEveryMs = 1_000;
 const attemptsMax = 8;
 const retryMs = 500;
 
-export class StoreRefill {
-  readonly #deps: StoreRefillDependencies;
+export class StoreRebuild {
+  readonly #deps: StoreRebuildDependencies;
   /** Whether the store was empty at the start, and its attempts to copy have not ended. */
   #isCopyDue: boolean;
   #copying: Promise<void> | undefined;
   #timer: Timer | undefined;
   #state: 'made' | 'started' | 'stopped' = 'made';
 
-  constructor(dependencies: StoreRefillDependencies, { isEmpty }: { readonly isEmpty: boolean }) {
+  constructor(dependencies: StoreRebuildDependencies, { isEmpty }: { readonly isEmpty: boolean }) {
     this.#deps = dependencies;
     this.#isCopyDue = isEmpty;
   }

@@ -52,8 +52,8 @@ export class VotingOwners {
   }
 
   /** The nodes that may lead: the present owners. Normally the first one does. */
-  homesOf({ replication, partition }: KeyPartition): readonly NodeId[] {
-    return this.#layout.ownersOf(replication, partition).makers;
+  replicasOf({ replication, partition }: KeyPartition): readonly NodeId[] {
+    return this.#layout.ownersOf(replication, partition).coordinatingReplicas;
   }
 
   /** `undefined`: the store is lost. */

@@ -90,7 +90,7 @@ class World {
         onOutdated: (reason) => expect.unreachable(reason),
         knownMarks: [],
         judges: new Set(),
-        judgement: '',
+        assessment: '',
         layoutDigest: () => 'same',
         facts: () => ({}),
       },
@@ -143,7 +143,7 @@ function configOf(
   return parseConfig({ file: { name: 'test', text }, environment: {} }).config;
 }
 
-const answered = expect.objectContaining({ kind: 'reply' });
+const responded = expect.objectContaining({ kind: 'reply' });
 const closed = { kind: 'not-sent', reason: 'closed' };
 
 test('a member that joins is reached, judged and answered, and the other links go on', async () => {
@@ -161,11 +161,11 @@ test('a member that joins is reached, judged and answered, and the other links g
   world.env.advance(1_000);
   for (const node of [first, second]) {
     expect(node.peers.isUp(n3)).toBe(true);
-    expect(world.call(node.peers.link(n3))).toEqual(answered);
-    expect(world.call(node.peers.background(n3))).toEqual(answered);
+    expect(world.call(node.peers.link(n3))).toEqual(responded);
+    expect(world.call(node.peers.background(n3))).toEqual(responded);
     expect(node.peers.storedMarkOf(n3)).toBe(storedMark);
   }
-  expect(world.call(third.peers.link(n1))).toEqual(answered);
+  expect(world.call(third.peers.link(n1))).toEqual(responded);
   world.env.advance(5_000);
   expect(first.peers.gossip.state.get(n3, 'address')).toContain(String(portOf(n3)));
   expect(first.peers.link(n2)).toBe(before);
@@ -179,7 +179,7 @@ test('a member that leaves is forgotten, and calls through a link to it are not 
   const third = await world.start(n3, [n1, n2, n3]);
   world.env.advance(5_000);
   const held = first.peers.link(n3);
-  expect(world.call(held)).toEqual(answered);
+  expect(world.call(held)).toEqual(responded);
   expect(first.peers.gossip.state.get(n3, 'address')).toBeDefined();
 
   for (const node of [first, second]) {
@@ -201,7 +201,7 @@ test('a member that leaves is forgotten, and calls through a link to it are not 
   expect([...first.dialled, ...second.dialled].filter((each) => each.endsWith(String(portOf(n3))))).toEqual(
     [],
   );
-  expect(world.call(first.peers.link(n2))).toEqual(answered);
+  expect(world.call(first.peers.link(n2))).toEqual(responded);
 });
 
 // It is refused after 3 ms, and hears of that after 6 ms.
@@ -218,9 +218,9 @@ test.each([3, 4, 5, 6, 7, 40, 900, 4_000])(
     expect(third.peers.link(n2).connected).toBe(false);
     second.adopt([n1, n2, n3]);
     world.env.advance(300);
-    expect(world.call(second.peers.link(n3))).toEqual(answered);
-    expect(world.call(third.peers.link(n2))).toEqual(answered);
-    expect(world.call(third.peers.background(n2))).toEqual(answered);
+    expect(world.call(second.peers.link(n3))).toEqual(responded);
+    expect(world.call(third.peers.link(n2))).toEqual(responded);
+    expect(world.call(third.peers.background(n2))).toEqual(responded);
     expect(third.peers.liveness.state(n2)).toBe('up');
     expect(second.peers.liveness.state(n3)).toBe('up');
   },
@@ -237,8 +237,8 @@ test('a member with another address is reached there', async () => {
   first.adopt([n1, n2], { n2: 7600 });
   const moved = await world.start(n2, [n1, n2], { port: 7600, mapNumber: 2 });
   world.env.advance(3_000);
-  expect(world.call(first.peers.link(n2))).toEqual(answered);
-  expect(world.call(moved.peers.link(n1))).toEqual(answered);
+  expect(world.call(first.peers.link(n2))).toEqual(responded);
+  expect(world.call(moved.peers.link(n1))).toEqual(responded);
   expect(first.peers.liveness.state(n2)).toBe('up');
   expect(first.dialled).toEqual(
     expect.arrayContaining(['data 7600', 'background 7600', 'control 7600', 'gossip 7600']),
@@ -253,7 +253,7 @@ test('a member that announces its new address only by gossip, as release 0.2.0 d
   const first = await world.start(n1, [n1, n2]);
   await world.start(n2, [n1, n2], { port: 7600 });
   world.env.advance(5_000);
-  expect(world.call(first.peers.link(n2))).toEqual(answered);
+  expect(world.call(first.peers.link(n2))).toEqual(responded);
 });
 
 test('who is listened to is chosen anew, and heartbeats follow', async () => {

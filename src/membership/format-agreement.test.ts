@@ -14,7 +14,7 @@ let identity: {
 let stored: (format: number) => void;
 let others: string[];
 /** Of `n2`. Nobody else is up. */
-let greeting: Hello | undefined;
+let handshake: Hello | undefined;
 let news: Map<string, string>;
 let agreement: FormatAgreement;
 
@@ -36,14 +36,14 @@ beforeEach(() => {
     },
   };
   others = ['n2'];
-  greeting = undefined;
+  handshake = undefined;
   news = new Map();
   agreement = new FormatAgreement({
     identity,
     reads: 3,
     generation: 10,
     others: () => others,
-    greetingOf: (node) => (node === 'n2' ? greeting : undefined),
+    handshakeOf: (node) => (node === 'n2' ? handshake : undefined),
     gossip: {
       get: (node) => news.get(node),
       set: (_, value) => news.set('n1', value),
@@ -53,13 +53,13 @@ beforeEach(() => {
   });
 });
 
-function greetingOf(fields: Partial<Hello>): Hello {
+function handshakeOf(fields: Partial<Hello>): Hello {
   return Hello.fromPartial({ nodeId: 'n2', generation: 20, ...fields });
 }
 
 test('the others hear of a format once it is stored, and of no later one that is not', async () => {
-  agreement.greeted(greetingOf({ storageFormat: 2 }));
-  agreement.greeted(greetingOf({ storageFormat: 3 }));
+  agreement.greeted(handshakeOf({ storageFormat: 2 }));
+  agreement.greeted(handshakeOf({ storageFormat: 3 }));
   expect(news.get('n1')).toBe('1 10');
   storing.get(2)?.();
   await expect.poll(() => news.get('n1')).toBe('2 10');
@@ -68,20 +68,20 @@ test('the others hear of a format once it is stored, and of no later one that is
 });
 
 test('a format is written when the present process of every member has said that its store has it', () => {
-  greeting = greetingOf({ newestStorageFormat: 2 });
+  handshake = handshakeOf({ newestStorageFormat: 2 });
   news.set('n2', '2 19');
   agreement.consider();
   expect([identity.format, agreement.writable]).toEqual([2, 1]);
   news.set('n2', '2 20');
   agreement.consider();
   expect([identity.format, agreement.writable]).toEqual([2, 2]);
-  greeting = undefined;
+  handshake = undefined;
   agreement.consider();
   expect([identity.format, agreement.writable]).toEqual([2, 2]);
 });
 
 test('the others hear of a format that came with a cluster map, so that earlier ones may be written', async () => {
-  greeting = greetingOf({ newestStorageFormat: 7 });
+  handshake = handshakeOf({ newestStorageFormat: 7 });
   news.set('n2', '7 20');
   identity.format = 7;
   agreement.consider();
@@ -91,7 +91,7 @@ test('the others hear of a format that came with a cluster map, so that earlier 
 });
 
 test('a member that joins has a say, and one that has left has none', () => {
-  greeting = greetingOf({ newestStorageFormat: 2 });
+  handshake = handshakeOf({ newestStorageFormat: 2 });
   news.set('n2', '2 20');
   others = ['n2', 'n3'];
   agreement.consider();
@@ -103,11 +103,11 @@ test('a member that joins has a say, and one that has left has none', () => {
 
 test('a store that began empty may write what another member may, also while a third is away', async () => {
   others = ['n2', 'n3'];
-  greeting = greetingOf({ storageFormat: 3, newestStorageFormat: 3 });
+  handshake = handshakeOf({ storageFormat: 3, newestStorageFormat: 3 });
   news.set('n2', '3 20 3');
   agreement.consider();
   expect(agreement.writable).toBe(1);
-  agreement.greeted(greeting);
+  agreement.greeted(handshake);
   agreement.consider();
   expect(agreement.writable).toBe(3);
   storing.get(3)?.();

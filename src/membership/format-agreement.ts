@@ -33,7 +33,7 @@ export interface FormatAgreementDependencies {
   /** All other members, now. */
   readonly others: () => readonly string[];
   /** The greeting of a member's present process. `undefined`: the member is not up. */
-  readonly greetingOf: (node: string) => Hello | undefined;
+  readonly handshakeOf: (node: string) => Hello | undefined;
   readonly gossip: {
     get(node: string, key: string): string | undefined;
     set(key: string, value: string): void;
@@ -97,12 +97,12 @@ export class FormatAgreement {
 
   /** `undefined`: the member is not up. */
   #formatsOf(node: string): StorageFormats | undefined {
-    const { greetingOf, gossip } = this.#deps;
-    const greeting = greetingOf(node);
-    if (greeting === undefined) return undefined;
+    const { handshakeOf, gossip } = this.#deps;
+    const handshake = handshakeOf(node);
+    if (handshake === undefined) return undefined;
     // A greeting may mention a format that has yet to be stored. Gossip does not.
-    const holds = formatIn(gossip.get(node, formatEntry), greeting.generation);
-    return { reads: newestFormatOf(greeting), holds };
+    const holds = formatIn(gossip.get(node, formatEntry), handshake.generation);
+    return { reads: newestFormatOf(handshake), holds };
   }
 
   #raise(format: number): void {

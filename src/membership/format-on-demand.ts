@@ -30,7 +30,7 @@ export class FormatOnDemand {
   #outlook: FormatOutlook | undefined;
   #isTaken = false;
   /** The members that prevented the switch when a client was last refused. */
-  #refusedFor = '';
+  #rejectedFor = '';
 
   constructor(dependencies: FormatOnDemandDependencies) {
     this.#deps = dependencies;
@@ -75,7 +75,7 @@ export class FormatOnDemand {
   async open(deadlineMs: number): Promise<void> {
     if (this.isOpen) return;
     // Nobody waits for the same members again.
-    if (this.#refusedFor !== '' && this.#obstacles() === this.#refusedFor) throw refusalFor(this.#refusedFor);
+    if (this.#rejectedFor !== '' && this.#obstacles() === this.#rejectedFor) throw rejectionFor(this.#rejectedFor);
     const { env } = this.#deps;
     const waitMs = Math.min(deadlineMs - env.clock.monotonicMs(), agreementMsMax);
     const isOpened = await new Promise<boolean>((resolve) => {
@@ -91,10 +91,10 @@ export class FormatOnDemand {
       if (this.#waiting.size === 1) this.#outlook?.consider();
     });
     if (isOpened) return;
-    this.#refusedFor = this.#obstacles();
+    this.#rejectedFor = this.#obstacles();
     // The members are still agreeing.
-    if (this.#refusedFor === '') throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
-    throw refusalFor(this.#refusedFor);
+    if (this.#rejectedFor === '') throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
+    throw rejectionFor(this.#rejectedFor);
   }
 
   #obstacles(): string {
@@ -102,7 +102,7 @@ export class FormatOnDemand {
   }
 }
 
-function refusalFor(obstacles: string): OperationError {
+function rejectionFor(obstacles: string): OperationError {
   const problem =
     `this needs a storage format that all members have to take first, once, and ${obstacles}. ` +
     'Try again when every member is up and has this release';

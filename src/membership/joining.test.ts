@@ -9,16 +9,16 @@ const [n2, n3, n4] = ['n2', 'n3', 'n4'].map(nodeId) as [NodeId, NodeId, NodeId];
 function joining(...judges: NodeId[]): { readonly env: FakeEnv; readonly joining: Joining } {
   const env = new FakeEnv();
   const log = silentLogger();
-  return { env, joining: new Joining({ env, log, judges: new Set(judges), judgement: 'judge' }) };
+  return { env, joining: new Joining({ env, log, judges: new Set(judges), assessment: 'judge' }) };
 }
 
 test('a node joins when its peers have answered, or after the time that it waits', () => {
-  const { joining: answered } = joining();
-  answered.begin([n2, n3], 1_000);
-  answered.answered(n2);
-  expect(answered.hasJoined).toBe(false);
-  answered.answered(n3);
-  expect(answered.hasJoined).toBe(true);
+  const { joining: responded } = joining();
+  responded.begin([n2, n3], 1_000);
+  responded.answered(n2);
+  expect(responded.hasJoined).toBe(false);
+  responded.answered(n3);
+  expect(responded.hasJoined).toBe(true);
   const { env, joining: unanswered } = joining();
   unanswered.begin([n2], 1_000);
   env.advance(999);

@@ -10,7 +10,7 @@ export interface JoiningDependencies {
   /** Nodes that have to accept this node's store before it does anything, however long that takes. Usually there are none. */
   readonly judges: ReadonlySet<NodeId>;
   /** What the judges have to find out, as the end of a sentence that begins "this node serves nobody until n1, n2". */
-  readonly judgement: string;
+  readonly assessment: string;
 }
 
 /** How often a node logs that it is waiting for its judges. */
@@ -30,13 +30,13 @@ export class Joining {
 
   /** Waits for the judges. Without judges it waits for these peers, but no longer than `waitMs`. */
   begin(peers: Iterable<string>, waitMs: number): void {
-    const { env, log, judges, judgement } = this.#deps;
+    const { env, log, judges, assessment } = this.#deps;
     for (const node of judges.size > 0 ? judges : peers) this.#awaited.add(node);
     if (judges.size > 0) {
       const tell = (): void =>
         log.warn(
           { waitingFor: [...this.#awaited] },
-          `this node serves nobody until ${[...this.#awaited].join(', ')} ${judgement}`,
+          `this node serves nobody until ${[...this.#awaited].join(', ')} ${assessment}`,
         );
       tell();
       this.#timer = env.timers.every(judgesToldMs, tell);
@@ -55,7 +55,7 @@ export class Joining {
   }
 
   /** Whether judges have to accept this node's store, or had to. */
-  get isJudged(): boolean {
+  get isChecked(): boolean {
     return this.#deps.judges.size > 0;
   }
 
@@ -67,7 +67,7 @@ export class Joining {
   /** The node is no longer a member. All members that have not accepted this node's store yet take the place of a judge. */
   left(node: NodeId, notAccepted: readonly NodeId[]): void {
     if (!this.#awaited.has(node)) return;
-    if (this.isJudged) for (const other of notAccepted) this.#awaited.add(other);
+    if (this.isChecked) for (const other of notAccepted) this.#awaited.add(other);
     this.answered(node);
   }
 

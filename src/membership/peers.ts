@@ -104,7 +104,7 @@ export class Peers {
         admit: this.#admit,
         stateOf: (node) => this.#detector.state(node),
         // The other channels log this as an error, with what differs.
-        onRefused: (node, reason) =>
+        onRejected: (node, reason) =>
           log.debug({ peer: node }, `${node} and this node do not gossip: ${reason}`),
       },
       config.gossip,
@@ -113,7 +113,7 @@ export class Peers {
       {
         env,
         board: this.gossip.verdicts,
-        askToProbe: (node, helpers) => this.#heartbeats.askToProbe(node, helpers),
+        askToProbe: (node, probers) => this.#heartbeats.askToProbe(node, probers),
       },
       {
         self: config.node,
@@ -142,7 +142,7 @@ export class Peers {
         },
         broken: (node, stopping) => {
           if (stopping) this.#livenessLog.stopped(node);
-          if (!this.#joining.isJudged) this.#joining.answered(node);
+          if (!this.#joining.isChecked) this.#joining.answered(node);
         },
       },
       config,
@@ -201,8 +201,8 @@ export class Peers {
   }
 
   /** Whether this node may answer calls at all: if its store has judges, all of them have accepted it. */
-  get judged(): boolean {
-    return !this.#joining.isJudged || this.hasJoined;
+  get checked(): boolean {
+    return !this.#joining.isChecked || this.hasJoined;
   }
 
   async stop(): Promise<void> {
@@ -318,7 +318,7 @@ export class Peers {
 
   /** Why this node does not answer calls yet, or not those that need a node which has joined. */
   #notServing(needsJoined: boolean): string | undefined {
-    if (!this.judged) return 'the data of this node are yet to be judged';
+    if (!this.checked) return 'the data of this node are yet to be judged';
     return needsJoined && !this.hasJoined ? 'the node is starting' : undefined;
   }
 
@@ -398,9 +398,9 @@ export class Peers {
         onNewerMap: (node) => this.#deps.onNewerMap(node as NodeId),
         setBack: (caller) => outdated(caller) ?? this.#heartbeats.witness.setBack(caller),
         onMismatch,
-        answering: (node) => this.#heartbeats.peer(node),
-        onGreeted: (node) => this.#isThere(node as NodeId),
-        onRefused: ({ node, reason }) =>
+        responding: (node) => this.#heartbeats.peer(node),
+        onHandshake: (node) => this.#isThere(node as NodeId),
+        onRejected: ({ node, reason }) =>
           log.error({ peer: node }, `refused ${node || 'a caller'}: ${reason}`),
         onMalformed: ({ node, message }) =>
           log.error({ peer: node }, `cut off ${node ?? 'a caller'}: ${message}`),
@@ -416,7 +416,7 @@ export class Peers {
   ): PeerLink {
     const { env, network, hello, layout, log, outdated } = this.#deps;
     const { peers } = this.#config;
-    const onRefused = (reason: string): void => {
+    const onRejected = (reason: string): void => {
       log.error({ peer }, `${peer} and this node do not talk: ${reason}`);
     };
     const dependencies = {
@@ -425,7 +425,7 @@ export class Peers {
       hello,
       layoutVersion: () => layout.version,
       onNewerMap: () => this.#deps.onNewerMap(peer as NodeId),
-      onRefused,
+      onRejected,
       setBack: (peer: Hello) => outdated(peer) ?? this.#heartbeats.witness.setBack(peer),
     };
     return new PeerLink(dependencies, {
@@ -449,7 +449,7 @@ export class Peers {
       if (state.kind === 'connected') {
         this.#detector.channelOpened(id, 'data');
         this.#isThere(id);
-        if (this.#joining.isJudged) this.#joining.answered(id);
+        if (this.#joining.isChecked) this.#joining.answered(id);
       } else this.#detector.channelBroken(id, 'data', state.message);
       this.#stateChanged(id);
     });

@@ -3,9 +3,9 @@
  * It shows how much of what the peer took is certainly still there.
  */
 
-import { type GreetingStore, startedBefore } from '../core/membership/store-process.ts';
+import { type HandshakeStore, startedBefore } from '../core/membership/store-process.ts';
 
-type Process = Omit<GreetingStore, 'formerMark'>;
+type Process = Omit<HandshakeStore, 'formerMark'>;
 
 interface Heard {
   readonly process: Process;

@@ -63,7 +63,7 @@ function readMembership(metrics: ClusterMetrics, { peers }: NodeParts): void {
       ['unknown-member', counters.unknownMembers],
       ['future-generation', counters.futureGenerations],
       ['own-entries-claimed', counters.ownEntriesClaimed],
-      ['refused-delta', counters.refusedDeltas],
+      ['refused-delta', counters.rejectedDeltas],
     ];
   });
 }
@@ -73,7 +73,7 @@ function readRepair(metrics: ClusterMetrics, { store, trees, antiEntropy, env }:
   metrics.hintsOldestSeconds.readWith(async () =>
     [...(await hintAgesMs({ store, env }))].map(([target, ms]) => [target, ms / 1000]),
   );
-  metrics.comparisonAgeSeconds.readWith(() => {
+  metrics.exchangeAgeSeconds.readWith(() => {
     const nowMs = env.clock.monotonicMs();
     return antiEntropy
       .rounds()

@@ -23,7 +23,7 @@ import { securePorts } from './secure-ports.ts';
 import { requireMember } from './stored-map.ts';
 
 /** A founding member waits this long for a seed that accepts the connection but does not answer. */
-const seedsAnswerMs = 3_000;
+const seedsResponseMs = 3_000;
 
 export interface JoinedCluster {
   /** The configuration with the members and buckets of the cluster. */
@@ -141,7 +141,7 @@ async function askSeeds(
   asked: Pick<WaitToJoinOptions, 'self' | 'seeds' | 'softwareVersion' | 'diskFree'>,
 ): Promise<ClusterMap | undefined> {
   const enough = Promise.withResolvers<void>();
-  const timer = dependencies.env.timers.after(seedsAnswerMs, () => enough.resolve());
+  const timer = dependencies.env.timers.after(seedsResponseMs, () => enough.resolve());
   let silent = asked.seeds.length;
   const onUnreachable = (): void => {
     silent--;

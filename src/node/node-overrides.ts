@@ -8,7 +8,7 @@ import type { startHttp } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
 import type { EpochClosingOptions } from '../repair/epoch-closing.ts';
 import type { OpenEngine } from '../storage/engine.ts';
-import type { SetAside } from '../storage/data-directory/quarantine.ts';
+import type { Quarantine } from '../storage/data-directory/quarantine.ts';
 
 /** How a node opens the port for clients: with sockets, or for clients in the same process. */
 export type OpenClientPort = typeof startServer;
@@ -20,7 +20,7 @@ export interface NodeOverrides {
   readonly network?: Network;
   readonly openEngine?: OpenEngine;
   /** Moves a data directory out of the way because its data are outdated. */
-  readonly setAside?: SetAside;
+  readonly quarantine?: Quarantine;
   readonly openClientPort?: OpenClientPort;
   readonly openHttpPort?: OpenHttpPort;
   /** Default: nothing is logged. */

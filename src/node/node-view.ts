@@ -76,9 +76,9 @@ function alarmsOf(parts: NodeParts, config: Config, unreadyReason: string | unde
       );
     }
   }
-  if (store.records.damagedRecords > 0) {
+  if (store.records.corruptRecords > 0) {
     alarms.push(
-      `${store.records.damagedRecords} damaged records wait to be repaired from other replicas: check this node's disk`,
+      `${store.records.corruptRecords} damaged records wait to be repaired from other replicas: check this node's disk`,
     );
   }
   const hintShare = store.hints.bytes / Math.max(1, config.hints.bytesMax);
@@ -100,15 +100,15 @@ function alarmsOf(parts: NodeParts, config: Config, unreadyReason: string | unde
     ...alarms,
     ...(parts.security?.certificates.alarms ?? []),
     ...(parts.access.jwt?.keys.alarms ?? []),
-    ...comparisonAlarms(parts, config),
+    ...exchangeAlarms(parts, config),
   ];
 }
 
-function reasonWithoutVote({ storeRefill, levelStore, layout }: NodeParts): string {
-  if (storeRefill.isCopying) return 'it is still copying them';
-  const { uncompared, isLevel } = levelStore;
+function reasonWithoutVote({ storeRebuild, storeCatchUp, layout }: NodeParts): string {
+  if (storeRebuild.isCopying) return 'it is still copying them';
+  const { uncompared, isLevel: isInSync } = storeCatchUp;
   if (uncompared.length > 0) return `it has to be compared with ${uncompared.join(', ')}`;
-  if (isLevel) return 'it waits for the next cluster map';
+  if (isInSync) return 'it waits for the next cluster map';
   return `most replicas of some keys have a new or copied data directory. To continue with the data that they have, run kindred cluster recover --confirm ${layout.map.clusterId}`;
 }
 
@@ -119,11 +119,11 @@ const hintShareAlarming = 0.8;
  * least, an alarm is raised.
  */
 const intervalsAlarming = 10;
-const comparisonMsAlarming = 60_000;
+const exchangeMsAlarming = 60_000;
 
-function comparisonAlarms({ antiEntropy, peers, env }: NodeParts, config: Config): readonly string[] {
+function exchangeAlarms({ antiEntropy, peers, env }: NodeParts, config: Config): readonly string[] {
   if (!config.antiEntropy.enabled) return [];
-  const alarmingMs = Math.max(comparisonMsAlarming, intervalsAlarming * config.antiEntropy.intervalMs);
+  const alarmingMs = Math.max(exchangeMsAlarming, intervalsAlarming * config.antiEntropy.intervalMs);
   const nowMs = env.clock.monotonicMs();
   return antiEntropy.rounds().flatMap(({ peer, waitsSinceMs, lastOutcome }) => {
     const upForMs = peers.liveness.viewOf(peer)?.sinceMs ?? 0;
@@ -140,7 +140,7 @@ function comparisonAlarms({ antiEntropy, peers, env }: NodeParts, config: Config
  * How long ago the peer that has waited longest was last found equal. Leaves out peers that have not been found equal since this
  * node started.
  */
-function oldestComparisonMs({ antiEntropy, env }: NodeParts): number | undefined {
+function oldestExchangeMs({ antiEntropy, env }: NodeParts): number | undefined {
   const ages = antiEntropy
     .rounds()
     .flatMap(({ equalAtMs }) => (equalAtMs === undefined ? [] : [env.clock.monotonicMs() - equalAtMs]));
@@ -154,7 +154,7 @@ export function snapshotOf(
   unreadyReason: string | undefined,
 ): NodeSnapshot {
   const { store, coordinator, peers, antiEntropy, trees, layout } = parts;
-  const comparedMs = oldestComparisonMs(parts);
+  const comparedMs = oldestExchangeMs(parts);
   const chainDaysLeft = parts.security?.certificates.daysLeft.map(([, days]) => days);
   let hints = 0;
   for (const { count } of store.hints.targets().values()) hints += count;
@@ -168,9 +168,9 @@ export function snapshotOf(
       hints_pending: hints,
       hint_bytes: store.hints.bytes,
       hints_delivered: parts.replay.delivered,
-      damaged_reads: store.records.damagedReads,
+      damaged_reads: store.records.corruptReads,
       epochs_left: store.identity.epochs.epochsLeft,
-      comparisons: antiEntropy.counters.comparisonsEqual,
+      comparisons: antiEntropy.counters.exchangesEqual,
       keys_compared: antiEntropy.counters.keysCompared,
       keys_repaired: antiEntropy.counters.keysRepaired,
       trees_repaired: trees.progress.repaired,

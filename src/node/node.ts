@@ -196,7 +196,7 @@ export class Node {
     this.#parts.reconfiguration.start();
     this.#parts.changePart.start();
     this.#parts.droppedBuckets.start();
-    this.#parts.storeRefill.start();
+    this.#parts.storeRebuild.start();
     this.#parts.storedBytes.start();
     // The mark lies ahead of the wall clock, which the hybrid clock follows. It must not simply lie ahead of the hybrid clock:
     // that clock begins at the mark, so the mark would gain on the wall clock with every restart.
@@ -228,7 +228,7 @@ export class Node {
         access: this.#parts.access.control,
         reportIncident: this.#parts.reportIncident,
         refused: (method, code, reason) =>
-          this.metrics.requestRefused(method, codeText(code), reasonText(reason)),
+          this.metrics.requestRejected(method, codeText(code), reasonText(reason)),
       },
       { ...timeouts, ...limits, host, http2, port: clientPort },
     );
@@ -319,8 +319,8 @@ export class Node {
     this.#parts.reconfiguration.close();
     this.#parts.waitingNodes.close();
     this.#parts.leaders.close();
-    const { changePart, droppedBuckets, storeRefill } = this.#parts;
-    const parted = Promise.all([changePart.stop(), droppedBuckets.stop(), storeRefill.stop()]);
+    const { changePart, droppedBuckets, storeRebuild } = this.#parts;
+    const parted = Promise.all([changePart.stop(), droppedBuckets.stop(), storeRebuild.stop()]);
     // Stopped first, so that nobody waits for an operation whose end this node will not see.
     const operated = operations.stop();
     if (this.#server !== undefined) {

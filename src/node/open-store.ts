@@ -20,7 +20,7 @@ export async function openStore(
     {
       env,
       openEngine: overrides.openEngine ?? openEngine,
-      ...(overrides.setAside !== undefined && { setAside: overrides.setAside }),
+      ...(overrides.quarantine !== undefined && { quarantine: overrides.quarantine }),
       onCommit: (batch) => {
         if (batch.sync) metrics.walFsyncSeconds.observe(batch.seconds);
       },
@@ -43,8 +43,8 @@ export async function openStore(
     if (error.code === 'closed') return;
     log.fatal({ error }, `${stoppedBecause(error)}, nothing is acknowledged any more: ${error.message}`);
   });
-  store.records.onDamaged((recordKey) => {
-    metrics.damagedRecords.add();
+  store.records.onCorrupt((recordKey) => {
+    metrics.corruptRecords.add();
     log.error(
       { recordKey: Buffer.from(recordKey).toString('base64') },
       'a stored record failed its checksum: it is not served, and is repaired from its other replicas',
@@ -61,11 +61,11 @@ function tellWhatWasFound(store: DataStore, log: Logger, path: string): void {
         'other replicas have them',
     );
   }
-  if (store.setAsideTo !== undefined) {
+  if (store.quarantinedAt !== undefined) {
     log.warn(
-      { setAsideTo: store.setAsideTo, path },
+      { setAsideTo: store.quarantinedAt, path },
       `the data of this node were older than deletions that the other replicas have since forgotten: they were set aside in ` +
-        `${store.setAsideTo}, and the node begins empty, under a new replica id, to be rebuilt from its peers. Nothing was ` +
+        `${store.quarantinedAt}, and the node begins empty, under a new replica id, to be rebuilt from its peers. Nothing was ` +
         'deleted: remove the directory when nobody needs it any more',
     );
   }

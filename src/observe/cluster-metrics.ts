@@ -89,24 +89,24 @@ export class ClusterMetrics extends MetricSet {
     'target',
   );
 
-  private readonly comparisonsTotal: CounterFamily = this.counter(
+  private readonly exchangesTotal: CounterFamily = this.counter(
     'kindred_comparisons_total',
     'Anti-entropy exchanges that this node started. `outcome` is `equal` (the replicas ended in sync), `looked` (differences may ' +
       'remain), `not-ready` (Merkle trees are being built), `failed` or `stopped`.',
     'peer',
     'outcome',
   );
-  private readonly comparisonRepairedKeysTotal: CounterFamily = this.counter(
+  private readonly exchangeRepairedKeysTotal: CounterFamily = this.counter(
     'kindred_comparison_repaired_keys_total',
     'Keys that anti-entropy repaired. The count stops growing once writes stop and the replicas are in sync.',
     'peer',
   );
-  private readonly comparisonBytesTotal: CounterFamily = this.counter(
+  private readonly exchangeBytesTotal: CounterFamily = this.counter(
     'kindred_comparison_bytes_total',
     'Bytes transferred in the anti-entropy exchanges that this node started.',
     'peer',
   );
-  readonly comparisonAgeSeconds: GaugeReading = this.gauge(
+  readonly exchangeAgeSeconds: GaugeReading = this.gauge(
     'kindred_comparison_age_seconds',
     'Time since anti-entropy last confirmed that all partitions shared with a peer were in sync.',
     'peer',
@@ -182,8 +182,8 @@ export class ClusterMetrics extends MetricSet {
 
   /** Counts one comparison with a peer, however it ended. */
   compared(peer: string, outcome: string, keysRepaired: number, bytesExchanged: number): void {
-    this.comparisonsTotal.with(peer, outcome).add();
-    this.comparisonRepairedKeysTotal.with(peer).add(keysRepaired);
-    this.comparisonBytesTotal.with(peer).add(bytesExchanged);
+    this.exchangesTotal.with(peer, outcome).add();
+    this.exchangeRepairedKeysTotal.with(peer).add(keysRepaired);
+    this.exchangeBytesTotal.with(peer).add(bytesExchanged);
   }
 }

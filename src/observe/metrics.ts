@@ -89,7 +89,7 @@ export class Metrics extends MetricSet {
     'kindred_replayed_writes_total',
     'Retried writes that were recognized by their request ID and not applied again.',
   ).with();
-  readonly damagedRecords: CounterSeries = this.counter(
+  readonly corruptRecords: CounterSeries = this.counter(
     'kindred_damaged_records_total',
     'Corrupt records, which failed their checksum. If the value is above 0, check the disk.',
   ).with();
@@ -200,7 +200,7 @@ export class Metrics extends MetricSet {
     'kindred_jwt_keys_age_seconds',
     "Time since this node last loaded the identity provider's keys, or since it started if it never has. The value is normally below 300.",
   );
-  readonly connectionsRefused: CounterFamily = this.counter(
+  readonly connectionsRejected: CounterFamily = this.counter(
     'kindred_connections_refused_total',
     'Rejected connections. Values of `reason` include `plain-text`, `no-certificate`, `untrusted`, `expired`, `handshake`, ' +
       '`too-slow` and `too-many`.',
@@ -208,7 +208,7 @@ export class Metrics extends MetricSet {
     'reason',
   );
 
-  readonly accessRefused: CounterFamily = this.counter(
+  readonly accessRejected: CounterFamily = this.counter(
     'kindred_access_refused_total',
     'Requests for which the caller lacked permission. `outcome` is `refused` if the node rejected the request, or `reported` if it' +
       ' only logged it.',
@@ -266,7 +266,7 @@ export class Metrics extends MetricSet {
    * Counts a request that the client port refused before it became an operation. It has no time to answer, which would hide how long
    * the others take.
    */
-  requestRefused(method: string, code: string, reason: string): void {
+  requestRejected(method: string, code: string, reason: string): void {
     this.requestsTotal.with(method, '', '', code, reason).add();
     // Without a reason it was not refused to protect the node.
     if (reason !== '') this.shedTotal.with(reason).add();

@@ -27,7 +27,7 @@ test('requests are counted by their labels, and timed', async () => {
   metrics.requestEnded('Get', 'default', 'QUORUM', 'OK', '', 0.001);
   metrics.requestEnded('Get', 'default', 'QUORUM', 'OK', '', 0.5);
   metrics.requestEnded('Get', 'default', 'QUORUM', 'UNAVAILABLE', 'NOT_ENOUGH_REPLICAS', 20);
-  metrics.requestRefused('Put', 'RESOURCE_EXHAUSTED', 'NODE_OVERLOADED');
+  metrics.requestRejected('Put', 'RESOURCE_EXHAUSTED', 'NODE_OVERLOADED');
   const text = await metrics.text();
   expect(text).toContain(
     'kindred_requests_total{method="Get",bucket="default",level="QUORUM",code="OK",reason=""} 2\n',

@@ -92,16 +92,16 @@ test('grpc-js can call the peer port', async () => {
   });
   const client = new grpc.Client(`${host}:${listener.port}`, grpc.credentials.createInsecure());
   const call = client.makeBidiStreamRequest(exchange, identity, identity);
-  const answers: Buffer[] = [];
+  const responses: Buffer[] = [];
   const ended = new Promise<grpc.StatusObject>((resolve) => call.on('status', resolve));
-  call.on('data', (answer: Buffer) => {
-    answers.push(answer);
-    if (answers.length === 2) call.end();
+  call.on('data', (response: Buffer) => {
+    responses.push(response);
+    if (responses.length === 2) call.end();
   });
   call.write(sealed('one'));
   call.write(sealed('two'));
   expect((await ended).code).toBe(grpc.status.OK);
-  expect(answers).toEqual([sealed('one'), sealed('two')]);
+  expect(responses).toEqual([sealed('one'), sealed('two')]);
   client.close();
 });
 

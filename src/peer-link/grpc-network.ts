@@ -69,7 +69,7 @@ const channelOfPath: ReadonlyMap<string, PeerChannel> = new Map(
 );
 
 const contentType = ['content-type', 'application/grpc+proto'] as const;
-const answerHeading = encodeFields([[':status', '200'], contentType]);
+const responseHeading = encodeFields([[':status', '200'], contentType]);
 const okTrailers = encodeFields([['grpc-status', '0']]);
 /** Frames up to this size are received in one piece. */
 const http2FrameBytesMax = 64 * 1024;
@@ -138,7 +138,7 @@ export class GrpcNetwork implements Network {
           socket,
           uploads,
           flushLater,
-          serve: problem === undefined ? serve : (stream) => refuse(stream, status.UNAUTHENTICATED, problem),
+          serve: problem === undefined ? serve : (stream) => decline(stream, status.UNAUTHENTICATED, problem),
         },
         this.#connectionOptions,
       );
@@ -189,7 +189,7 @@ export class GrpcNetwork implements Network {
       const wallMs = this.#env.clock.wallMicros() / 1000;
       broken ??= tlsFailureText(error, wallMs) ?? connectionText([error.code, error.message].join(' '));
     });
-    let answer: Answer = { kind: 'goes-on' };
+    let response: Response = { kind: 'goes-on' };
     const connection = new ClientConnection(
       {
         env: this.#env,
@@ -205,16 +205,16 @@ export class GrpcNetwork implements Network {
           ['te', 'trailers'],
         ],
         onHeaders: (fields) => {
-          if (answer.kind === 'goes-on') answer = answerOf(fields, peer);
+          if (response.kind === 'goes-on') response = responseOf(fields, peer);
         },
       },
       this.#connectionOptions,
     );
     const reason = (): NetworkError | undefined => {
-      if (answer.kind === 'refusal') return answer.error;
-      if (answer.kind === 'ended') return undefined;
-      const { fault, isGreeted } = connection;
-      if (fault !== undefined && !isGreeted) {
+      if (response.kind === 'refusal') return response.error;
+      if (response.kind === 'ended') return undefined;
+      const { fault, isEstablished } = connection;
+      if (fault !== undefined && !isEstablished) {
         return new NetworkError('not-a-peer', `stream to ${peer}: ${fault}; ${notPeer}`);
       }
       const why = broken ?? fault ?? 'the connection broke';
@@ -270,7 +270,7 @@ export class GrpcNetwork implements Network {
       ),
     );
     among.add(stream);
-    http2Stream.respond(answerHeading, false);
+    http2Stream.respond(responseHeading, false);
     return stream;
   }
 }
@@ -281,13 +281,13 @@ function listening(
   address: { readonly host: string; readonly port: number },
 ): Promise<number> {
   return new Promise((resolve, reject) => {
-    const refuse = (error: Error): void => {
+    const decline = (error: Error): void => {
       const message = `cannot listen for peers on ${target(address)}: ${error.message}`;
       reject(new NetworkError('address-unavailable', message, { cause: error }));
     };
-    server.once('error', refuse);
+    server.once('error', decline);
     server.listen(address.port, address.host, () => {
-      server.off('error', refuse);
+      server.off('error', decline);
       // Once the server listens, errors concern single connections, which report them themselves.
       server.on('error', () => {});
       const bound = server.address();
@@ -304,22 +304,22 @@ function channelOfRequest(stream: Http2Stream, { fields, path }: RequestHead): P
   }
   const channel = channelOfPath.get(path);
   if (channel !== undefined) return channel;
-  refuse(stream, status.UNIMPLEMENTED, `The peer port does not implement ${path}`);
+  decline(stream, status.UNIMPLEMENTED, `The peer port does not implement ${path}`);
   return undefined;
 }
 
-function refuse(stream: Http2Stream, code: status, message: string): void {
-  const refusal = encodeFields([
+function decline(stream: Http2Stream, code: status, message: string): void {
+  const rejection = encodeFields([
     [':status', '200'],
     contentType,
     ['grpc-status', String(code)],
     ['grpc-message', encodeURI(message)],
   ]);
-  stream.respond(refusal, true);
+  stream.respond(rejection, true);
 }
 
 /** What the accepting side has sent besides frames. */
-type Answer =
+type Response =
   | { readonly kind: 'goes-on' }
   /** The stream has ended with the status OK. */
   | { readonly kind: 'ended' }
@@ -328,7 +328,7 @@ type Answer =
 const notPeer = 'what answers there is not a Kindred peer port (is it the client port?)';
 
 /** What headers or trailers mean. */
-function answerOf(fields: readonly HeaderField[], peer: string): Answer {
+function responseOf(fields: readonly HeaderField[], peer: string): Response {
   const httpStatus = headerValue(fields, ':status');
   if (httpStatus !== undefined && httpStatus !== '200') {
     const text = `stream to ${peer}: HTTP status ${httpStatus}; ${notPeer}`;
@@ -338,10 +338,10 @@ function answerOf(fields: readonly HeaderField[], peer: string): Answer {
   if (code === undefined) return { kind: 'goes-on' };
   if (Number(code) === status.OK) return { kind: 'ended' };
   const message = `stream to ${peer}: ${decodedMessage(headerValue(fields, 'grpc-message') ?? `status ${code}`)}`;
-  return { kind: 'refusal', error: refusalOf(Number(code), message) };
+  return { kind: 'refusal', error: rejectionOf(Number(code), message) };
 }
 
-function refusalOf(code: number, message: string): NetworkError {
+function rejectionOf(code: number, message: string): NetworkError {
   switch (code) {
     case status.UNIMPLEMENTED:
       return new NetworkError('not-a-peer', `${message}; ${notPeer}`);

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import { configurationDifferences, refusalIn } from './hello.ts';
+import { configurationDifferences, rejectionIn } from './hello.ts';
 
 function differences(one: unknown, other: unknown): readonly string[] {
   const text = (value: unknown): string => (typeof value === 'string' ? value : JSON.stringify(value));
@@ -63,15 +63,15 @@ test('what is not JSON, of another shape, or very deep is a difference and no cr
 
 test('an answer from another node names the address', () => {
   const own = { protocolVersion: 3 } as Hello;
-  const refusal = (self: Partial<Hello> | undefined, peer: string): string | undefined =>
-    refusalIn(
+  const rejection = (self: Partial<Hello> | undefined, peer: string): string | undefined =>
+    rejectionIn(
       { accepted: true, refusal: '', self: self as Hello, setBack: false, outdated: false },
       { peer, address: 'a:1', own },
     );
   const self = { nodeId: 'n3', protocolVersion: 3 };
-  expect(refusal(self, 'n3')).toBeUndefined();
-  expect(refusal(self, 'n2')).toBe(
+  expect(rejection(self, 'n3')).toBeUndefined();
+  expect(rejection(self, 'n2')).toBe(
     'the node at a:1 is "n3", not "n2": check the address of both in the configuration',
   );
-  expect(refusal(undefined, 'n2')).toBe('the node at a:1 did not say who it is');
+  expect(rejection(undefined, 'n2')).toBe('the node at a:1 did not say who it is');
 });

@@ -21,7 +21,7 @@ export type Admit = (hello: Hello, own: Hello) => string | undefined;
  * Why `self` must not talk to the node that sent `hello`. `undefined`: it may. `isMember` tells whether a node id is in the
  * configuration of `self`, and `stream` who is at its other end. `admit` decides about a member that has passed all other checks.
  */
-export function refusalOf(
+export function rejectionOf(
   hello: Hello | undefined,
   self: Hello,
   isMember: (nodeId: string) => boolean,
@@ -68,11 +68,11 @@ export interface Dialled {
  * Why a greeting has failed, according to the answer: the peer refuses, or it is not the node that was dialled. `undefined`: both
  * may talk.
  */
-export function refusalIn(
-  { accepted, refusal, self }: HelloReply,
+export function rejectionIn(
+  { accepted, refusal: rejection, self }: HelloReply,
   { peer, address, own }: Dialled,
 ): string | undefined {
-  if (!accepted) return refusal || 'refused without a reason';
+  if (!accepted) return rejection || 'refused without a reason';
   if (self === undefined) return `the node at ${address} did not say who it is`;
   if (self.nodeId !== peer) {
     return `the node at ${address} is ${quoted(self.nodeId)}, not ${quoted(peer)}: check the address of both in the configuration`;

@@ -26,7 +26,7 @@ import {
   replyBytes,
 } from './peer-calls.ts';
 import type {
-  PeerAnswer,
+  PeerResponse,
   PeerCallHandler,
   PeerServerCounters,
   PeerServerDependencies,
@@ -52,7 +52,7 @@ interface ReceivedFrame {
 
 /** What a stream needs from its server. */
 export interface Owner {
-  greet(incoming: IncomingStream, hello: Hello | undefined): string | undefined;
+  sendHandshake(incoming: IncomingStream, hello: Hello | undefined): string | undefined;
   closed(incoming: IncomingStream): void;
 }
 
@@ -74,7 +74,7 @@ export class IncomingStream {
     readonly bytes: number;
     readonly reply: ReplyBody;
   }>(({ id, bytes, reply }, error) =>
-    this.#answer(id, bytes, error === undefined ? reply : this.#failed(error)),
+    this.#response(id, bytes, error === undefined ? reply : this.#failed(error)),
   );
   /** Calls that wait until this node has the map by which they were placed. */
   #awaitingMap = 0;
@@ -203,11 +203,11 @@ export class IncomingStream {
       this.#cutOff('calls before its greeting was accepted');
       return;
     }
-    const refusal = this.#owner.greet(this, hello);
-    const accepted = refusal === undefined && hello !== undefined;
+    const rejection = this.#owner.sendHandshake(this, hello);
+    const accepted = rejection === undefined && hello !== undefined;
     const self = this.#dependencies.hello();
-    const answer = { accepted, refusal: refusal ?? '', self, setBack: false, outdated: false };
-    this.#send(ExchangeResponse.encode({ replies: [], hello: answer }).finish());
+    const response = { accepted, refusal: rejection ?? '', self, setBack: false, outdated: false };
+    this.#send(ExchangeResponse.encode({ replies: [], hello: response }).finish());
     if (!accepted) {
       this.close();
       return;
@@ -256,37 +256,37 @@ export class IncomingStream {
       this.#reply(id, replicaError(ReplicaError_Kind.KIND_OVERLOADED, message));
       return;
     }
-    const refusal = this.#dependencies.notServing?.(peerCalls[call.$case]);
-    if (refusal !== undefined) {
-      this.#reply(id, replicaError(ReplicaError_Kind.KIND_OVERLOADED, refusal));
+    const rejection = this.#dependencies.notServing?.(peerCalls[call.$case]);
+    if (rejection !== undefined) {
+      this.#reply(id, replicaError(ReplicaError_Kind.KIND_OVERLOADED, rejection));
       return;
     }
     this.callsInFlight++;
     this.#callBytesInFlight += bytes;
-    const handler = handlers[call.$case] as PeerCallHandler<CallBody['value'], PeerAnswer>;
-    let answer: PeerAnswer | Promise<PeerAnswer>;
+    const handler = handlers[call.$case] as PeerCallHandler<CallBody['value'], PeerResponse>;
+    let response: PeerResponse | Promise<PeerResponse>;
     try {
-      answer = handler(call.value, { node: this.node ?? '', deadlineMs, placedBy });
+      response = handler(call.value, { node: this.node ?? '', deadlineMs, placedBy });
     } catch (error) {
-      answer = this.#failed(error);
+      response = this.#failed(error);
     }
-    if (answer instanceof Promise) {
-      answer
+    if (response instanceof Promise) {
+      response
         .catch((error: unknown) => this.#failed(error))
-        .then((later) => this.#answer(id, bytes, later))
+        .then((later) => this.#response(id, bytes, later))
         .catch(this.#onUnexpected);
-    } else this.#answer(id, bytes, answer);
+    } else this.#response(id, bytes, response);
   }
 
   /** Ends a call with this many bytes. */
-  #answer(id: number, bytes: number, answer: PeerAnswer): void {
-    if ('after' in answer) {
-      this.#waiting.add(answer.after, { id, bytes, reply: answer.reply });
+  #response(id: number, bytes: number, response: PeerResponse): void {
+    if ('after' in response) {
+      this.#waiting.add(response.after, { id, bytes, reply: response.reply });
       return;
     }
     this.callsInFlight--;
     this.#callBytesInFlight -= bytes;
-    this.#reply(id, answer);
+    this.#reply(id, response);
   }
 
   #failed(error: unknown): ReplyBody {

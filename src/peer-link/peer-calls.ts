@@ -309,15 +309,15 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
       name: 'ownerAnswer',
       field: 15,
       bytesMax: ({ record }) => record.byteLength + 48,
-      write: (frame, answer) => {
-        frame.fixed(8, answer.damage);
-        frame.fixed(7, answer.leaderProcess);
-        frame.fixed(6, answer.leaderStore);
-        frame.fixed(5, answer.round);
-        frame.fixed(4, answer.floor);
-        frame.bytes(3, answer.record);
-        frame.fixed(2, answer.stamp);
-        frame.number(1, answer.kind);
+      write: (frame, response) => {
+        frame.fixed(8, response.damage);
+        frame.fixed(7, response.leaderProcess);
+        frame.fixed(6, response.leaderStore);
+        frame.fixed(5, response.round);
+        frame.fixed(4, response.floor);
+        frame.bytes(3, response.record);
+        frame.fixed(2, response.stamp);
+        frame.number(1, response.kind);
       },
     },
     background: false,
@@ -364,9 +364,9 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
   },
   followChanges: {
     field: 18,
-    bytesMax: ({ from, to, homes, after }) =>
-      homes.reduce(
-        (bytes, home) => bytes + home.length + 4,
+    bytesMax: ({ from, to, homes: replicas, after }) =>
+      replicas.reduce(
+        (bytes, replica) => bytes + replica.length + 4,
         from.byteLength + to.byteLength + after.byteLength + 64,
       ),
     write: encodedBy(FollowChanges),

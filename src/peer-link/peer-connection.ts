@@ -10,7 +10,7 @@ import type { FrameStream, Network, NetworkError } from '../env/network.ts';
 import { ExchangeRequest, ExchangeResponse, type Hello } from '../gen/kindred/peer/v1/peer.ts';
 import { Backoff } from './backoff.ts';
 import { incompatibility } from './compatibility.ts';
-import { refusalIn } from './hello.ts';
+import { rejectionIn } from './hello.ts';
 
 /** Why there is no connection. */
 export type DisconnectReason =
@@ -25,7 +25,7 @@ export type DisconnectReason =
 export interface LinkCounters {
   connects: number;
   disconnects: number;
-  refusals: number;
+  rejections: number;
   framesSent: number;
   framesReceived: number;
   bytesSent: number;
@@ -44,7 +44,7 @@ export function newLinkCounters(): LinkCounters {
   return {
     connects: 0,
     disconnects: 0,
-    refusals: 0,
+    rejections: 0,
     framesSent: 0,
     framesReceived: 0,
     bytesSent: 0,
@@ -70,7 +70,7 @@ export interface PeerConnectionDependencies {
   /** Called whenever the peer reports a map with this number, which is greater than that of this node's map. */
   readonly onNewerMap?: (number: number) => void;
   /** Called once for each different reason for which a peer or this node refuses to talk. */
-  readonly onRefused?: (reason: string) => void;
+  readonly onRejected?: (reason: string) => void;
   /** Why the store of the answering peer must have been put back to an earlier state. `undefined`: it was not. */
   readonly setBack?: (hello: Hello) => string | undefined;
 }
@@ -90,7 +90,7 @@ export interface PeerLinkOptions {
    */
   readonly backoffMsMax?: number;
   /** After a refused greeting, the next attempt comes within half to all of this time. Default 5 s. */
-  readonly refusedRetryMs?: number;
+  readonly rejectedRetryMs?: number;
   /** The peer must be connected and greeted within this time. Default 3 s. */
   readonly helloTimeoutMs?: number;
   /**
@@ -119,7 +119,7 @@ export const linkDefaults: Required<Omit<PeerLinkOptions, 'peer' | 'address'>> =
   channel: 'data',
   backoffMsMin: 100,
   backoffMsMax: 5_000,
-  refusedRetryMs: 5_000,
+  rejectedRetryMs: 5_000,
   helloTimeoutMs: 3_000,
   silentMsMax: 5_000,
   queueBytesMax: 16 * 1024 * 1024,
@@ -153,17 +153,17 @@ type State =
   | { readonly kind: 'open'; readonly stream: FrameStream; readonly peer: Hello }
   | { readonly kind: 'closed' };
 
-const refusalsRemembered = 100;
+const rejectionsRemembered = 100;
 
 export class PeerConnection {
   readonly #deps: PeerConnectionDependencies;
   readonly #options: Required<PeerLinkOptions>;
   readonly #events: PeerConnectionEvents;
   readonly #backoff: Backoff;
-  readonly #refusals = new Set<string>();
+  readonly #rejections = new Set<string>();
   readonly #counters: LinkCounters;
   #state: State = { kind: 'idle' };
-  #greetingMs: number | undefined;
+  #handshakeMs: number | undefined;
 
   constructor(
     dependencies: PeerConnectionDependencies,
@@ -191,8 +191,8 @@ export class PeerConnection {
   }
 
   /** Milliseconds from the last dialling that succeeded to the answer to its greeting. */
-  get greetingMs(): number | undefined {
-    return this.#greetingMs;
+  get handshakeMs(): number | undefined {
+    return this.#handshakeMs;
   }
 
   /** Begins to connect, and keeps trying until `close`. */
@@ -229,8 +229,8 @@ export class PeerConnection {
   /** This node's greeting has changed. Closes the connection if the peer must not talk to it any more. */
   recheck(): void {
     if (this.#state.kind !== 'open') return;
-    const refusal = incompatibility(this.#state.peer, this.#deps.hello());
-    if (refusal !== undefined) this.#refused(this.#state.stream, refusal);
+    const rejection = incompatibility(this.#state.peer, this.#deps.hello());
+    if (rejection !== undefined) this.#rejected(this.#state.stream, rejection);
   }
 
   /** The peer has said the number of its cluster map. */
@@ -283,28 +283,28 @@ export class PeerConnection {
       return;
     }
     const { peer } = this.#options;
-    let refusal = refusalIn(hello, { peer, address: this.#address(), own: this.#deps.hello() });
-    if (refusal === undefined && hello.self !== undefined) refusal = this.#deps.setBack?.(hello.self);
-    if (refusal !== undefined || hello.self === undefined) {
-      this.#refused(state.stream, refusal ?? 'no self');
+    let rejection = rejectionIn(hello, { peer, address: this.#address(), own: this.#deps.hello() });
+    if (rejection === undefined && hello.self !== undefined) rejection = this.#deps.setBack?.(hello.self);
+    if (rejection !== undefined || hello.self === undefined) {
+      this.#rejected(state.stream, rejection ?? 'no self');
       // Perhaps a newer map is the reason, which does not name this node any more.
       if (hello.self?.clusterId === this.#deps.hello().clusterId) this.mapTold(hello.self.mapNumber);
       return;
     }
     state.timer.cancel();
     this.#backoff.reset();
-    this.#greetingMs = this.#deps.env.clock.monotonicMs() - state.sinceMs;
+    this.#handshakeMs = this.#deps.env.clock.monotonicMs() - state.sinceMs;
     this.#state = { kind: 'open', stream: state.stream, peer: hello.self };
     this.#counters.connects++;
     this.#events.opened(hello.self, state.stream);
     this.mapTold(hello.self.mapNumber);
   }
 
-  #refused(stream: FrameStream, reason: string): void {
-    this.#counters.refusals++;
-    if (!this.#refusals.has(reason) && this.#refusals.size < refusalsRemembered) {
-      this.#refusals.add(reason);
-      this.#deps.onRefused?.(reason);
+  #rejected(stream: FrameStream, reason: string): void {
+    this.#counters.rejections++;
+    if (!this.#rejections.has(reason) && this.#rejections.size < rejectionsRemembered) {
+      this.#rejections.add(reason);
+      this.#deps.onRejected?.(reason);
     }
     this.#abandon(stream, 'refused', reason);
   }
@@ -331,7 +331,7 @@ export class PeerConnection {
     if (before.kind === 'greeting') before.timer.cancel();
     const delayMs =
       reason === 'refused'
-        ? this.#options.refusedRetryMs * (0.5 + this.#deps.env.random.fraction() / 2)
+        ? this.#options.rejectedRetryMs * (0.5 + this.#deps.env.random.fraction() / 2)
         : this.#backoff.next();
     this.#dialAfter(delayMs);
     this.#counters.disconnects++;

@@ -157,7 +157,7 @@ export class PeerLink {
    * connection.
    */
   get latencyMs(): number | undefined {
-    return this.#latency.smoothedMs ?? this.#connection.greetingMs;
+    return this.#latency.smoothedMs ?? this.#connection.handshakeMs;
   }
 
   /** The milliseconds that 95 % of the recent reads did not exceed. Used for hedging. `undefined`: too few are known. */
@@ -194,10 +194,10 @@ export class PeerLink {
       'work that no client waits for travels on the background channel',
     );
     const bytes = callBytes(body);
-    const refusal = this.#refusalOf(bytes);
-    if (refusal !== undefined) {
+    const rejection = this.#rejectionOf(bytes);
+    if (rejection !== undefined) {
       this.#counters.notSent++;
-      this.#fail(callback, { kind: 'not-sent', reason: refusal });
+      this.#fail(callback, { kind: 'not-sent', reason: rejection });
       return;
     }
     const startedMs = this.#env.clock.monotonicMs();
@@ -223,7 +223,7 @@ export class PeerLink {
     this.#planFlush();
   }
 
-  #refusalOf(bytes: number): NotSentReason | undefined {
+  #rejectionOf(bytes: number): NotSentReason | undefined {
     if (this.#stream === undefined) return this.#connection.state === 'closed' ? 'closed' : 'not-connected';
     if (bytes > this.#options.callBytesMax) return 'too-large';
     if (this.#calls.size >= this.#options.callsInFlightMax) return 'queue-full';
@@ -393,7 +393,7 @@ export class PeerLink {
     if (this.#stream === undefined) return;
     const nowMs = this.#env.clock.monotonicMs();
     const stoodStill = nowMs - this.#watchedMs > this.#options.deadlineStepMs + standstillMs;
-    const verdict = this.#silence.judge(nowMs, { isAwaited: this.#calls.size > 0, stoodStill });
+    const verdict = this.#silence.check(nowMs, { isAwaited: this.#calls.size > 0, stoodStill });
     if (verdict.kind === 'probe') {
       const nothing = { key: new Uint8Array(), requestId: new Uint8Array() };
       // The result does not matter, because any answer ends the silence.

@@ -2,7 +2,7 @@
 
 import type { FrameStream } from '../env/network.ts';
 import { incompatibility } from './compatibility.ts';
-import { GreetedPeers } from './known-peers.ts';
+import { KnownPeers } from './known-peers.ts';
 import { IncomingStream } from './incoming-stream.ts';
 import type { PeerServerCounters, PeerServerDependencies, PeerServerOptions } from './served-calls.ts';
 
@@ -11,7 +11,7 @@ export class PeerServer {
   readonly #dependencies: PeerServerDependencies;
   readonly #options: Required<PeerServerOptions>;
   readonly #streams = new Set<IncomingStream>();
-  readonly #peers: GreetedPeers<IncomingStream>;
+  readonly #peers: KnownPeers<IncomingStream>;
   readonly #counters: PeerServerCounters = {
     accepted: 0,
     refused: 0,
@@ -27,7 +27,7 @@ export class PeerServer {
 
   constructor(dependencies: PeerServerDependencies, options: PeerServerOptions = {}) {
     this.#dependencies = dependencies;
-    this.#peers = new GreetedPeers(dependencies, this.#counters);
+    this.#peers = new KnownPeers(dependencies, this.#counters);
     this.#options = {
       callsInFlightMax: 16_384,
       bytesInFlightMax: 64 * 1024 * 1024,
@@ -58,7 +58,7 @@ export class PeerServer {
     }
     this.#streams.add(
       new IncomingStream(stream, this.#dependencies, this.#options, this.#counters, {
-        greet: (incoming, hello) => this.#peers.greet(incoming, hello),
+        sendHandshake: (incoming, hello) => this.#peers.sendHandshake(incoming, hello),
         closed: (incoming) => {
           this.#streams.delete(incoming);
           this.#peers.closed(incoming);

@@ -34,9 +34,9 @@ async function networkOf(options: SecureTestSocketsOptions | 'off'): Promise<Grp
 /** What becomes of a frame that one node sends to the other: the stream that it came on, or why it did not come. */
 async function meet(
   dialling: SecureTestSocketsOptions | 'off',
-  answering: SecureTestSocketsOptions | 'off',
+  responding: SecureTestSocketsOptions | 'off',
 ): Promise<FrameStream | string> {
-  const server = await networkOf(answering);
+  const server = await networkOf(responding);
   const client = await networkOf(dialling);
   const met = Promise.withResolvers<FrameStream | string>();
   const listener = await server.listen({ host: '127.0.0.1', port: 0 }, (_channel, stream) =>
@@ -101,6 +101,6 @@ test('whoever is no node of the cluster does not come in, and the message says w
       /that of a node of the cluster "other", and this is "test"/,
     ],
   ];
-  for (const [dialling, answering, message] of cases)
-    expect(await meet(dialling, answering)).toMatch(message);
+  for (const [dialling, responding, message] of cases)
+    expect(await meet(dialling, responding)).toMatch(message);
 });

@@ -1,7 +1,7 @@
 /** The handlers for calls of peers, what they are told about a call, and the limits of what a node holds for its peers. */
 
 import type { Env } from '../env/env.ts';
-import type { GreetedPeersDependencies } from './known-peers.ts';
+import type { KnownPeersDependencies } from './known-peers.ts';
 import type { CallName, CallOf, ReplyBody } from './peer-calls.ts';
 
 /** What is known of a call besides its content. */
@@ -28,16 +28,16 @@ export interface ServedLayout {
  * The answer to a call. If many calls wait for the same thing, such as a batch of the disk, the answer names its promise. If that
  * is rejected, the error becomes the reply.
  */
-export type PeerAnswer = ReplyBody | { readonly reply: ReplyBody; readonly after: Promise<void> };
+export type PeerResponse = ReplyBody | { readonly reply: ReplyBody; readonly after: Promise<void> };
 
 /**
  * Answers one kind of call, now or later. The bytes in a call are part of its frame, so a handler must copy what it keeps. If it
  * throws or rejects, the error becomes a reply.
  */
-export type PeerCallHandler<Call, Answer = ReplyBody> = (
+export type PeerCallHandler<Call, Response = ReplyBody> = (
   call: Call,
   context: CallContext,
-) => Answer | Promise<Answer>;
+) => Response | Promise<Response>;
 
 /** Calls that not all releases know. A node without a handler answers like such a release. */
 type LaterCallName = 'tellMap' | 'voteOnMap' | 'readChange' | 'readRange' | 'scanPartition' | 'followChanges';
@@ -51,9 +51,9 @@ export type PeerCallHandlers = {
     CallOf<Name>
   >;
 } & { readonly [Name in LaterCallName]?: PeerCallHandler<CallOf<Name>> } & {
-  readonly [Name in LinearizableCallName]?: PeerCallHandler<CallOf<Name>, PeerAnswer>;
+  readonly [Name in LinearizableCallName]?: PeerCallHandler<CallOf<Name>, PeerResponse>;
 } & {
-  readonly merge: PeerCallHandler<CallOf<'merge'>, PeerAnswer>;
+  readonly merge: PeerCallHandler<CallOf<'merge'>, PeerResponse>;
 };
 
 /** What the incoming side has done since it was made. Read only. */
@@ -71,7 +71,7 @@ export interface PeerServerCounters {
 }
 
 /** What the incoming side needs. */
-export interface PeerServerDependencies extends GreetedPeersDependencies {
+export interface PeerServerDependencies extends KnownPeersDependencies {
   readonly env: Env;
   /** The earliest time at which a frame that is read now may have arrived, in monotonic milliseconds. Default: now. */
   readonly arrivedMs?: () => number;

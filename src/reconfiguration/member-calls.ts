@@ -8,7 +8,7 @@ import type { PeerCallHandler, PeerCallHandlers } from '../peer-link/served-call
 type MapCall = Extract<CallBody, { readonly $case: 'tellMap' | 'voteOnMap' | 'readChange' }>;
 
 /** What a member answered, or why it did not: the end of a sentence that begins with its name. */
-export type Answer<Reply> =
+export type Response<Reply> =
   | { readonly kind: 'answer'; readonly value: Reply }
   | { readonly kind: 'none'; readonly problem: string };
 
@@ -37,28 +37,28 @@ export class MemberCalls {
   }
 
   /** `map`: the text of the map. Empty: only ask. */
-  async tellMap(node: NodeId, map: string): Promise<Answer<ToldMap>> {
+  async tellMap(node: NodeId, map: string): Promise<Response<ToldMap>> {
     const reply = await this.#ask(node, { $case: 'tellMap', value: { map } });
     return reply.kind === 'answer' && reply.value.$case === 'toldMap'
       ? { kind: 'answer', value: reply.value.value }
       : noneOf(reply);
   }
 
-  async voteOnMap(node: NodeId, value: VoteOnMap): Promise<Answer<MapVote>> {
+  async voteOnMap(node: NodeId, value: VoteOnMap): Promise<Response<MapVote>> {
     const reply = await this.#ask(node, { $case: 'voteOnMap', value });
     return reply.kind === 'answer' && reply.value.$case === 'mapVote'
       ? { kind: 'answer', value: reply.value.value }
       : noneOf(reply);
   }
 
-  async readChange(node: NodeId): Promise<Answer<ChangeProgress>> {
+  async readChange(node: NodeId): Promise<Response<ChangeProgress>> {
     const reply = await this.#ask(node, { $case: 'readChange', value: {} });
     return reply.kind === 'answer' && reply.value.$case === 'changeProgress'
       ? { kind: 'answer', value: reply.value.value }
       : noneOf(reply);
   }
 
-  async #ask(node: NodeId, call: MapCall): Promise<Answer<ReplyBody>> {
+  async #ask(node: NodeId, call: MapCall): Promise<Response<ReplyBody>> {
     if (node === this.#deps.self) return { kind: 'answer', value: await this.#askSelf(call) };
     const outcome = await new Promise<CallOutcome>((resolve) =>
       this.#deps.send(node, call, timeoutMs, resolve),
@@ -82,7 +82,7 @@ export class MemberCalls {
   }
 }
 
-function noneOf(reply: Answer<ReplyBody>): Answer<never> {
+function noneOf(reply: Response<ReplyBody>): Response<never> {
   if (reply.kind === 'none') return reply;
   const { value } = reply;
   return {

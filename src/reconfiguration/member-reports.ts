@@ -21,9 +21,9 @@ export class MemberReports {
     const reports = new Map<NodeId, ChangeProgress>();
     const askOne = async ({ id }: { readonly id: NodeId }): Promise<void> => {
       const askedMs = this.#monotonicMs();
-      const answer = await this.#calls.readChange(id);
-      if (answer.kind === 'answer') {
-        reports.set(id, answer.value);
+      const response = await this.#calls.readChange(id);
+      if (response.kind === 'answer') {
+        reports.set(id, response.value);
         this.#silentSinceMs.delete(id);
       } else if (!this.#silentSinceMs.has(id)) this.#silentSinceMs.set(id, askedMs);
     };

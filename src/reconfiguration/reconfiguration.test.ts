@@ -266,8 +266,8 @@ test('the name of a deleted bucket is free when every member has dropped its key
   await change(administration.createBucket({ ...bucket, name: 'carts' }));
   cluster.member('n3').isUp = false;
   // It may run a release that would be locked out.
-  const refused = await administration.deleteBucket('carts');
-  expect(refused).toMatchObject({ cause: 'state', reason: expect.stringContaining('n3 is not up') });
+  const rejected = await administration.deleteBucket('carts');
+  expect(rejected).toMatchObject({ cause: 'state', reason: expect.stringContaining('n3 is not up') });
   cluster.member('n3').isUp = true;
   await change(administration.deleteBucket('carts'));
   expect([...cluster.members.values()].map(({ identity }) => identity.format)).toEqual([3, 3, 3]);
@@ -323,13 +323,13 @@ test('a bucket that may have been created after all is not refused because it is
   for (const id of ['n1', 'n2']) {
     const { calls } = cluster.member(id).reconfiguration;
     const { voteOnMap } = calls;
-    const voteWithoutAnswer: typeof voteOnMap = async (call, context) => {
+    const voteWithoutResponse: typeof voteOnMap = async (call, context) => {
       const vote = await voteOnMap(call, context);
       if (context.node !== 'n3' || call.map === '') return vote;
       await new Promise<void>((resolve) => cluster.env.timers.after(3_000, resolve));
       return replicaError(ReplicaError_Kind.KIND_STORAGE_FAILED, 'stands for a time-out');
     };
-    Object.assign(calls, { voteOnMap: voteWithoutAnswer });
+    Object.assign(calls, { voteOnMap: voteWithoutResponse });
   }
   const { layout, reconfiguration } = cluster.member('n3');
   const bucket = { ...(layout.buckets.get('default') as Bucket), name: 'sessions' };

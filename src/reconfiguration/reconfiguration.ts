@@ -28,9 +28,9 @@ export interface ReconfigurationDependencies
   /** Says how far this node is in a change. */
   readonly readChange: NonNullable<PeerCallHandlers['readChange']>;
   /** The greeting of another member's present process. `undefined`: it is not up. */
-  readonly greetingOf: (node: NodeId) => Hello | undefined;
+  readonly handshakeOf: (node: NodeId) => Hello | undefined;
   /** Whether a member answers now, on a new connection if there is none. */
-  readonly answers: (node: NodeId) => Promise<boolean>;
+  readonly responses: (node: NodeId) => Promise<boolean>;
   /** The replica id of the last store that is known of a member, also while the member is down. */
   readonly lastStoreOf: (node: NodeId) => number | undefined;
   /** Nodes that wait to be added, as they describe themselves. */
@@ -50,14 +50,14 @@ export class Reconfiguration {
   readonly #driver: ChangeDriver;
 
   constructor(dependencies: ReconfigurationDependencies) {
-    const { env, layout, identity, greetingOf, readChange } = dependencies;
+    const { env, layout, identity, handshakeOf, readChange } = dependencies;
     const monotonicMs = (): number => env.clock.monotonicMs();
     const self = layout.self.id;
     const store = identity.replicaId;
     this.keeper = new MapKeeper(dependencies);
     this.calls = { ...this.keeper.calls(), readChange };
     const calls = new MemberCalls({ self, send: dependencies.send, handlers: this.calls, monotonicMs });
-    const next = new NextMap({ env, layout, calls, keeper: this.keeper, store, greetingOf });
+    const next = new NextMap({ env, layout, calls, keeper: this.keeper, store, handshakeOf });
     this.administration = new ClusterAdministration({
       ...dependencies,
       wallMicros: () => env.clock.wallMicros(),
@@ -71,9 +71,9 @@ export class Reconfiguration {
       layout,
       next,
       reports: new MemberReports(calls, monotonicMs),
-      addresses: new AddressRecorder({ monotonicMs, layout, next, greetingOf }),
+      addresses: new AddressRecorder({ monotonicMs, layout, next, handshakeOf }),
       store,
-      isUp: (node) => node === self || greetingOf(node) !== undefined,
+      isUp: (node) => node === self || handshakeOf(node) !== undefined,
       onError: dependencies.onError,
     });
   }

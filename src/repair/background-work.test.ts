@@ -46,19 +46,19 @@ test('a node full of requests gives the floor, and the full rate again when they
   requests.inFlight = 100;
   await pass(env, 200);
   const urgent = takeForEver(work, 'urgent');
-  const comparison = takeForEver(work, 'comparison');
+  const exchange = takeForEver(work, 'comparison');
   await pass(env, 4_000);
   expect(urgent.keys).toBeGreaterThan(190);
   expect(urgent.keys).toBeLessThan(230);
-  expect(comparison.keys).toBeGreaterThan(190);
-  expect(comparison.keys).toBeLessThan(230);
+  expect(exchange.keys).toBeGreaterThan(190);
+  expect(exchange.keys).toBeLessThan(230);
   requests.inFlight = 0;
   await pass(env, 4_000);
   const before = urgent.keys;
   await pass(env, 1_000);
   expect(urgent.keys - before).toBeGreaterThan(900);
   // Hints wait for their turn all the time: the comparison goes on, slower.
-  expect(comparison.keys).toBeLessThan(urgent.keys);
+  expect(exchange.keys).toBeLessThan(urgent.keys);
   work.stop();
 });
 
@@ -66,7 +66,7 @@ test('a late event loop counts as load', async () => {
   const { env, work } = start();
   await pass(env, 1_000);
   expect(work.load).toBe(0);
-  env.standStill(400);
+  env.stall(400);
   await pass(env, 1);
   expect(work.eventLoopDelayMs).toBeGreaterThanOrEqual(300);
   expect(work.load).toBe(1);

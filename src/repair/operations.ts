@@ -107,7 +107,7 @@ export class Operations {
     };
     this.#operations.set(id, operation);
     this.#forget();
-    operation.ended = this.#carryOut(operation, work);
+    operation.ended = this.#execute(operation, work);
     return { kind: 'started', operation: operation.view };
   }
 
@@ -135,7 +135,7 @@ export class Operations {
     await Promise.all([...this.#operations.values()].map(({ ended }) => ended));
   }
 
-  async #carryOut(operation: Operation, work: (run: OperationRun) => Promise<void>): Promise<void> {
+  async #execute(operation: Operation, work: (run: OperationRun) => Promise<void>): Promise<void> {
     let state: OperationState = 'done';
     let error: string | undefined;
     try {

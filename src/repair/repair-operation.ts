@@ -6,7 +6,7 @@
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { Env } from '../env/env.ts';
 import type { AntiEntropy } from './anti-entropy/anti-entropy.ts';
-import { type ComparisonCounts, noCounts } from './anti-entropy/exchange-run.ts';
+import { type ExchangeCounts, noCounts } from './anti-entropy/exchange-run.ts';
 import type { OperationRun } from './operations.ts';
 import { slowerThrottle } from './slower-throttle.ts';
 
@@ -111,7 +111,7 @@ export async function runRepair(
   run.report(1, `${keys}${skippedText}`, done);
 }
 
-function sum(done: RepairCounters, counts: ComparisonCounts): RepairCounters {
+function sum(done: RepairCounters, counts: ExchangeCounts): RepairCounters {
   return {
     ...done,
     partitions_compared: done.partitions_compared + counts.partitionsCompared,

@@ -1,6 +1,6 @@
 /** A sum of record sizes that excludes deleted records, and drops each expiring record shortly after it expires. */
 
-import { decodeAgreedRecord, isAgreedRecord, mayGo } from '../core/linearizable/linearizable-record-codec.ts';
+import { decodeLinearizableRecord, isLinearizableRecord, mayGo } from '../core/linearizable/linearizable-record-codec.ts';
 import { type Death, deathOfEncoded } from '../core/repair/tombstone.ts';
 
 const microsPerSecond = 1_000_000;
@@ -48,9 +48,9 @@ export class ExpiringBytes {
 
 /** Returns `undefined` for a record that never expires, and a TTL of 0 for a deleted one. */
 function expiryOf(record: Uint8Array): Death | undefined {
-  if (!isAgreedRecord(record)) return deathOfEncoded(record);
+  if (!isLinearizableRecord(record)) return deathOfEncoded(record);
   if (!mayGo(record)) return undefined;
-  const { value, writtenAt, expiresAt = writtenAt } = decodeAgreedRecord(record);
+  const { value, writtenAt, expiresAt = writtenAt } = decodeLinearizableRecord(record);
   return { deadSinceMicros: expiresAt, ttlMicros: value === undefined ? 0 : expiresAt - writtenAt };
 }
 

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
 import { partitionId } from '../core/identity.ts';
 import { absentSince } from '../core/linearizable/linearizable-record.ts';
-import { encodeAgreedRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import { noPromise } from '../core/linearizable/partition-promise.ts';
 import { stampOf } from '../core/linearizable/stamp.ts';
@@ -12,19 +12,19 @@ import { GroupCommit } from '../storage/engines/group-commit.ts';
 import { linearizableFormat } from '../storage/stores/identity-format.ts';
 import { openPromiseStore } from '../storage/stores/promise-store.ts';
 import { RecordStore } from '../storage/stores/record-store.ts';
-import { AgreedRecords } from './linearizable-records.ts';
+import { LinearizableRecords } from './linearizable-records.ts';
 import { type NewestRecord, PendingRecords } from './pending-records.ts';
 import { RecordCache } from './record-cache.ts';
 
 /** An owner with an empty store. */
-async function openOwner(roundsFrom: () => number = () => 0): Promise<AgreedRecords> {
+async function openOwner(roundsFrom: () => number = () => 0): Promise<LinearizableRecords> {
   const engine = new ControlledEngine();
   const env = systemEnv();
   const shared = { engine, crc32, env, commit: new GroupCommit({ engine, env }) };
   const changes = { changed: () => undefined, isWalked: () => false };
   const pending = new PendingRecords(new RecordStore(shared), changes, new RecordCache(1_000));
   const promises = await openPromiseStore(shared, linearizableFormat);
-  return new AgreedRecords({ pending, promises, crc32, roundsFrom, ageMs: () => 0, startedAtMicros: 1 });
+  return new LinearizableRecords({ pending, promises, crc32, roundsFrom, ageMs: () => 0, startedAtMicros: 1 });
 }
 
 const keyOf = (name: string): AskedKey => ({
@@ -34,7 +34,7 @@ const keyOf = (name: string): AskedKey => ({
 /** A record that a leader wrote in this round. */
 function recordOf(round: number, counter = 1): Uint8Array {
   const stamp = stampOf(round, counter);
-  return encodeAgreedRecord({ ...absentSince(0), stamp, revision: stamp, value: Uint8Array.of(1) }, crc32);
+  return encodeLinearizableRecord({ ...absentSince(0), stamp, revision: stamp, value: Uint8Array.of(1) }, crc32);
 }
 
 test('an empty store copies keys of all rounds, in any order', async () => {
@@ -73,16 +73,16 @@ test('a leader hears of the later round of a record that was copied, and does no
   const leader = { store: 1, process: 1 };
   await owner.promise(key, { kind: 'promise', round: 4, leader }).stored;
   await owner.take(key, recordOf(5)).stored;
-  const refused = { kind: 'refused', round: 5, leader: undefined };
-  expect(owner.answer(key, { kind: 'store', record: recordOf(4), mends: 0 }).outcome).toEqual(refused);
-  expect(owner.answer(key, { kind: 'show', round: 4, isStampEnough: true }).outcome).toEqual(refused);
+  const rejected = { kind: 'refused', round: 5, leader: undefined };
+  expect(owner.response(key, { kind: 'store', record: recordOf(4), mends: 0 }).outcome).toEqual(rejected);
+  expect(owner.response(key, { kind: 'show', round: 4, isStampEnough: true }).outcome).toEqual(rejected);
   // Of other keys it is still the leader.
-  expect(owner.answer(keyOf('other'), { kind: 'store', record: recordOf(4), mends: 0 }).outcome.kind).toBe(
+  expect(owner.response(keyOf('other'), { kind: 'store', record: recordOf(4), mends: 0 }).outcome.kind).toBe(
     'done',
   );
-  const late = owner.answer(key, { kind: 'store', record: recordOf(3), mends: 0 }).outcome;
-  expect(late).toEqual(refused);
-  const other = owner.answer(keyOf('other'), { kind: 'store', record: recordOf(3), mends: 0 }).outcome;
+  const late = owner.response(key, { kind: 'store', record: recordOf(3), mends: 0 }).outcome;
+  expect(late).toEqual(rejected);
+  const other = owner.response(keyOf('other'), { kind: 'store', record: recordOf(3), mends: 0 }).outcome;
   expect(other).toEqual({ kind: 'refused', round: 4, leader });
 });
 
@@ -91,7 +91,7 @@ function ownerAfterReadErrors() {
   const held = new Map<string, NewestRecord>();
   let isFailing = false;
   const nameOf = ({ recordKey }: Pick<AskedKey, 'recordKey'>): string => Buffer.from(recordKey).toString();
-  const owner = new AgreedRecords({
+  const owner = new LinearizableRecords({
     pending: {
       newest: (key) =>
         isFailing ? { kind: 'damaged' } : (held.get(nameOf(key)) ?? { kind: 'absent', stored: undefined }),
@@ -103,7 +103,7 @@ function ownerAfterReadErrors() {
     ...{ crc32, roundsFrom: () => 0, ageMs: () => 0, startedAtMicros: 1 },
   });
   const store = (name: string, counter: number) =>
-    owner.answer(keyOf(name), { kind: 'store', record: recordOf(1, counter), mends: 0 }).outcome;
+    owner.response(keyOf(name), { kind: 'store', record: recordOf(1, counter), mends: 0 }).outcome;
   const whileFailing = <Result>(act: () => Result): Result => {
     isFailing = true;
     const result = act();
@@ -117,7 +117,7 @@ test('a leader whose disk has failed for a moment does not take a copy for its n
   const { owner, store, whileFailing } = ownerAfterReadErrors();
   store('k', 1);
   const first = whileFailing(() => [store('k', 2), store('k', 3)]);
-  expect(first).toEqual([2, 2].map((damage) => ({ kind: 'damaged', damage })));
+  expect(first).toEqual([2, 2].map((corruption) => ({ kind: 'damaged', damage: corruption })));
   // Another owner has missed the last write, and sends what it has.
   expect(owner.take(keyOf('k'), recordOf(1, 2)).outcome).toBe('stored');
   expect(owner.own(keyOf('k'))).toBeUndefined();

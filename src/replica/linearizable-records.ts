@@ -8,22 +8,22 @@ import { MalformedError } from '../core/binary.ts';
 import type { Queued } from '../core/coordinator/write-outcome.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import {
-  answerCall,
+  handleCall,
   type HeldRecord,
-  type OwnerAnswer,
+  type OwnerResponse,
   type OwnerCall,
 } from '../core/linearizable/acceptor.ts';
-import type { AgreedRecord } from '../core/linearizable/linearizable-record.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import {
-  decodeAgreedRecord,
-  isAgreedRecord,
+  decodeLinearizableRecord,
+  isLinearizableRecord,
   stampOfRecord,
 } from '../core/linearizable/linearizable-record-codec.ts';
 import type {
   AskedKey,
-  OwnerQuestion,
+  OwnerQuery,
   OwnerReply,
-  PromiseQuestion,
+  PromiseQuery,
 } from '../core/linearizable/owner-query.ts';
 import {
   type PartitionPromise,
@@ -42,7 +42,7 @@ export interface Promises {
   put(place: KeyPartition, promise: PartitionPromise): Promise<void>;
 }
 
-export interface AgreedRecordsDependencies {
+export interface LinearizableRecordsDependencies {
   readonly pending: Pick<PendingRecords, 'newest' | 'write' | 'take'>;
   readonly promises: Promises;
   readonly crc32: (bytes: Uint8Array) => number;
@@ -60,40 +60,40 @@ export interface AgreedRecordsDependencies {
  */
 const damagesMax = 10_000;
 
-export class AgreedRecords {
-  readonly #deps: AgreedRecordsDependencies;
+export class LinearizableRecords {
+  readonly #deps: LinearizableRecordsDependencies;
   /** By key: see `HeldRecord`. */
   readonly #damages = new Map<string, number>();
-  #lastDamage: number;
+  #lastCorruption: number;
   /** Then a leader no longer relies on any record of this store, until the process starts again. */
   #hasForgottenDamages = false;
 
-  constructor(dependencies: AgreedRecordsDependencies) {
+  constructor(dependencies: LinearizableRecordsDependencies) {
     this.#deps = dependencies;
     // No other process of this store has used these names.
-    this.#lastDamage = dependencies.startedAtMicros;
+    this.#lastCorruption = dependencies.startedAtMicros;
   }
 
   /** Promises a round unless a greater one was promised. Throws EngineError, like all methods. */
-  promise(place: KeyPartition, { round, leader }: PromiseQuestion): Queued<OwnerReply> {
+  promise(place: KeyPartition, { round, leader }: PromiseQuery): Queued<OwnerReply> {
     const { promises } = this.#deps;
     const before = promises.get(place);
     const promise = promiseRound(before, round, leader);
     if (promise !== undefined && promise !== before) void this.#keep(place, promise);
     const outcome: OwnerReply =
       promise === undefined
-        ? refusalOf(before)
+        ? rejectionOf(before)
         : { kind: 'done', stamp: 0, floor: promise.floor, record: undefined };
     return { outcome, stored: promises.storing(place) };
   }
 
   /** Throws MalformedError if the record is not one of a linearizable key. */
-  answer(key: AskedKey, question: OwnerQuestion): Queued<OwnerReply> {
+  response(key: AskedKey, query: OwnerQuery): Queued<OwnerReply> {
     const newest = this.#deps.pending.newest(key);
-    const call = callOf(question, this.#deps.crc32);
-    const record = question.kind === 'store' ? question.record : undefined;
+    const call = callOf(query, this.#deps.crc32);
+    const record = query.kind === 'store' ? query.record : undefined;
     const { outcome, stored } = this.#decide(key, newest, call, record);
-    const isWanted = question.kind === 'show' && !question.isStampEnough;
+    const isWanted = query.kind === 'show' && !query.isStampEnough;
     return { outcome: this.#replyOf(key, outcome, newest, isWanted), stored };
   }
 
@@ -117,10 +117,10 @@ export class AgreedRecords {
     newest: NewestRecord,
     call: OwnerCall,
     record: Uint8Array | undefined,
-  ): Queued<OwnerAnswer> {
+  ): Queued<OwnerResponse> {
     const { pending, promises } = this.#deps;
     const before = promises.get(key);
-    const { answer, promise, change } = answerCall(before, this.#heldOf(key.recordKey, newest), call);
+    const { response, promise, change } = handleCall(before, this.#heldOf(key.recordKey, newest), call);
     // This is queued before the record, because a crash may cut the queue anywhere.
     if (promise !== before) void this.#keep(key, promise);
     let stored = newest.kind === 'damaged' ? undefined : newest.stored;
@@ -129,25 +129,25 @@ export class AgreedRecords {
       stored = pending.write(key, newest, new Uint8Array(record), { sync: true, lasting: true });
       if (this.#damages.size > 0) this.#replaced(nameOf(key.recordKey), call);
     } else if (change === 'remove') stored = pending.take(key, newest);
-    return { outcome: answer, stored: both(promises.storing(key), stored) };
+    return { outcome: response, stored: both(promises.storing(key), stored) };
   }
 
   /**
    * What this store holds for a key, including what is on its way to the disk. `undefined`: nothing that can be read or relied
    * on.
    */
-  own(key: AskedKey): AgreedRecord | undefined {
+  own(key: AskedKey): LinearizableRecord | undefined {
     // The disk may have failed only once, but then this store lacks what the leader wrote meanwhile.
     if (this.#hasForgottenDamages) return undefined;
     if (this.#damages.size > 0 && this.#damages.has(nameOf(key.recordKey))) return undefined;
     const newest = this.#deps.pending.newest(key);
     if (newest.kind !== 'found') return undefined;
-    requireAgreed(newest.bytes);
-    return decodeAgreedRecord(newest.bytes);
+    requireLinearizable(newest.bytes);
+    return decodeLinearizableRecord(newest.bytes);
   }
 
   /** For how long this store has held a record that expires. `undefined`: the store has another record, or none. */
-  ageMs(key: AskedKey, { stamp }: AgreedRecord): number | undefined {
+  ageMs(key: AskedKey, { stamp }: LinearizableRecord): number | undefined {
     const newest = this.#deps.pending.newest(key);
     if (newest.kind !== 'found' || stampOfRecord(newest.bytes) !== stamp) return undefined;
     return this.#deps.ageMs(key, newest.bytes);
@@ -175,40 +175,40 @@ export class AgreedRecords {
       case 'absent':
         return newest;
       case 'found':
-        requireAgreed(newest.bytes);
+        requireLinearizable(newest.bytes);
         return { kind: 'found', stamp: stampOfRecord(newest.bytes) };
       case 'damaged':
-        return { kind: 'damaged', damage: this.#damageOf(nameOf(recordKey)) };
+        return { kind: 'damaged', damage: this.#corruptionOf(nameOf(recordKey)) };
     }
   }
 
   /** A record has taken the place of one that was damaged. Later damage of the key is another event. */
   #replaced(name: string, { kind }: OwnerCall): void {
-    const wasDamaged = this.#damages.delete(name);
+    const wasCorrupt = this.#damages.delete(name);
     // A copy may be older than what the leader wrote while the disk failed, so `own` must still not rely on it.
-    if (wasDamaged && kind === 'copy') this.#damageOf(name);
+    if (wasCorrupt && kind === 'copy') this.#corruptionOf(name);
   }
 
-  #damageOf(name: string): number {
+  #corruptionOf(name: string): number {
     const known = this.#damages.get(name);
     if (known !== undefined) return known;
     if (this.#damages.size >= damagesMax) {
       this.#damages.clear();
       this.#hasForgottenDamages = true;
     }
-    this.#lastDamage++;
-    this.#damages.set(name, this.#lastDamage);
-    return this.#lastDamage;
+    this.#lastCorruption++;
+    this.#damages.set(name, this.#lastCorruption);
+    return this.#lastCorruption;
   }
 
   /** `newest`: what was held before. `isWanted`: whether the caller asks for the record. */
-  #replyOf(place: KeyPartition, answer: OwnerAnswer, newest: NewestRecord, isWanted: boolean): OwnerReply {
+  #replyOf(place: KeyPartition, response: OwnerResponse, newest: NewestRecord, isWanted: boolean): OwnerReply {
     const { floor: collected, round, leader } = this.#deps.promises.get(place);
-    if (answer.kind === 'refused') {
+    if (response.kind === 'refused') {
       // If the record has a later round than the promised one, its leader is not known.
-      return { ...answer, leader: answer.round === round ? leader : undefined };
+      return { ...response, leader: response.round === round ? leader : undefined };
     }
-    if (answer.kind === 'damaged') return answer;
+    if (response.kind === 'damaged') return response;
     const bytes = newest.kind === 'found' ? newest.bytes : undefined;
     const stamp = bytes === undefined ? 0 : stampOfRecord(bytes);
     // An absent key must not match a revision from before a restore or from a deleted bucket.
@@ -217,24 +217,24 @@ export class AgreedRecords {
   }
 }
 
-function refusalOf({ round, leader }: PartitionPromise): OwnerReply {
+function rejectionOf({ round, leader }: PartitionPromise): OwnerReply {
   return { kind: 'refused', round, leader };
 }
 
-function callOf(question: OwnerQuestion, crc32: (bytes: Uint8Array) => number): OwnerCall {
-  switch (question.kind) {
+function callOf(query: OwnerQuery, crc32: (bytes: Uint8Array) => number): OwnerCall {
+  switch (query.kind) {
     case 'show':
-      return { kind: 'read', round: question.round };
+      return { kind: 'read', round: query.round };
     case 'store':
-      return { kind: 'write', stamp: stampOfRecord(question.record, crc32), mends: question.mends };
+      return { kind: 'write', stamp: stampOfRecord(query.record, crc32), mends: query.mends };
     case 'remove':
-      return question;
+      return query;
   }
 }
 
 /** A store can hold such a record only if this program is wrong. The record is neither damaged nor absent. */
-function requireAgreed(bytes: Uint8Array): void {
-  if (!isAgreedRecord(bytes))
+function requireLinearizable(bytes: Uint8Array): void {
+  if (!isLinearizableRecord(bytes))
     throw new MalformedError(`the bucket is linearizable, and its key has a record of format ${bytes[0]}`);
 }
 

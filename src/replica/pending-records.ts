@@ -103,9 +103,9 @@ interface NewRecords {
 }
 
 /** The most damaged records that are remembered. */
-const damagedMax = 1_024;
+const corruptMax = 1_024;
 const absent: CurrentRecord = { kind: 'absent' };
-const damaged = { kind: 'damaged' } as const;
+const corrupt = { kind: 'damaged' } as const;
 
 export class PendingRecords {
   readonly #records: Records;
@@ -115,10 +115,10 @@ export class PendingRecords {
   /** Records on their way to the disk that are not in the cache. */
   #new: NewRecords[] = [];
   /** For each key, the number of the last time that its record was found damaged. */
-  readonly #damaged = new Map<string, number>();
-  #timesDamaged = 0;
+  readonly #corrupt = new Map<string, number>();
+  #timesCorrupt = 0;
   /** The same for all keys that are not in `#damaged`. It changes when keys are forgotten. */
-  #forgottenDamage = 0;
+  #forgottenCorruption = 0;
 
   constructor(records: Records, changes: RecordChanges, cache: RecordCache) {
     this.#records = records;
@@ -167,7 +167,7 @@ export class PendingRecords {
     const isCached = held === undefined || !this.#changes.isWalked(partition);
     const read = isCached ? this.#read(partition, recordKey, held) : this.readDisk(partition, recordKey);
     if (read.kind === 'found') return { kind: 'found', bytes: read.record, stored: undefined };
-    return read.kind === 'absent' ? { kind: 'absent', stored: undefined } : damaged;
+    return read.kind === 'absent' ? { kind: 'absent', stored: undefined } : corrupt;
   }
 
   /** The changes of a partition that are on their way to the disk, the newest of each key. */
@@ -183,13 +183,13 @@ export class PendingRecords {
   }
 
   #decoded(recordKey: Uint8Array, read: ReadRecord): CurrentRecord {
-    if (read.kind !== 'found') return read.kind === 'absent' ? absent : damaged;
+    if (read.kind !== 'found') return read.kind === 'absent' ? absent : corrupt;
     try {
       return { kind: 'found', record: read.decodedOnce(), bytes: read.record, stored: undefined };
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
-      this.#rememberDamage(nameOf(recordKey));
-      return damaged;
+      this.#rememberCorruption(nameOf(recordKey));
+      return corrupt;
     }
   }
 
@@ -203,7 +203,7 @@ export class PendingRecords {
     if (held?.record !== undefined) return held.record;
     const name = nameOf(recordKey);
     const stored = this.#records.read(partition, recordKey);
-    if (stored.kind === 'damaged') this.#rememberDamage(name);
+    if (stored.kind === 'damaged') this.#rememberCorruption(name);
     if (stored.kind !== 'found') return stored;
     const cached = new CachedRecord(stored.record);
     // While a change is on its way, the record that was read may be the one before it.
@@ -211,22 +211,22 @@ export class PendingRecords {
     return cached;
   }
 
-  #rememberDamage(name: string): void {
-    this.#timesDamaged++;
-    if (this.#damaged.size >= damagedMax) {
-      this.#damaged.clear();
-      this.#forgottenDamage = this.#timesDamaged;
+  #rememberCorruption(name: string): void {
+    this.#timesCorrupt++;
+    if (this.#corrupt.size >= corruptMax) {
+      this.#corrupt.clear();
+      this.#forgottenCorruption = this.#timesCorrupt;
     }
-    this.#damaged.set(name, this.#timesDamaged);
+    this.#corrupt.set(name, this.#timesCorrupt);
   }
 
   /**
    * A number that changes whenever the key's record is found damaged on the disk, and possibly at other times. As long as it
    * stays the same, the stored record has not been replaced by what the other replicas hold.
    */
-  damageOf(recordKey: Uint8Array): number {
-    if (this.#damaged.size === 0) return this.#forgottenDamage;
-    return this.#damaged.get(nameOf(recordKey)) ?? this.#forgottenDamage;
+  corruptionOf(recordKey: Uint8Array): number {
+    if (this.#corrupt.size === 0) return this.#forgottenCorruption;
+    return this.#corrupt.get(nameOf(recordKey)) ?? this.#forgottenCorruption;
   }
 
   /**
@@ -319,7 +319,7 @@ export class PendingRecords {
   }
 
   /** Whether the record on the disk is damaged, and no change is on its way to replace it. Throws EngineError. */
-  isDamaged({ partition, recordKey }: RecordPlace): boolean {
+  isCorrupt({ partition, recordKey }: RecordPlace): boolean {
     if (this.has(recordKey)) return false;
     this.#cache.delete(nameOf(recordKey));
     return this.stored(partition, recordKey).kind === 'damaged';
@@ -329,8 +329,8 @@ export class PendingRecords {
    * Removes a damaged record of which no other replica has anything, if it is still damaged on the disk and is not being written.
    * False: it was not removed. Throws EngineError. Not synced: if a crash undoes the removal, it is done again.
    */
-  removeDamaged(place: RecordPlace): boolean {
-    if (!this.isDamaged(place)) return false;
+  removeCorrupt(place: RecordPlace): boolean {
+    if (!this.isCorrupt(place)) return false;
     this.#changes.changed(place, 'damaged', undefined, false);
     const stored = this.#records.remove(place.partition, place.recordKey, { sync: false });
     this.#keep(place, undefined, stored);

@@ -11,15 +11,15 @@ import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import { digest64 } from '../env/xxhash.ts';
 import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
-import type { PeerAnswer, PeerCallHandlers } from '../peer-link/served-calls.ts';
-import type { AgreedRecords } from './linearizable-records.ts';
+import type { PeerResponse, PeerCallHandlers } from '../peer-link/served-calls.ts';
+import type { LinearizableRecords } from './linearizable-records.ts';
 import type { ReadRecord } from './pending-records.ts';
 import type { KnownWrite, MergedRecord, MergeOptions, PlacedKey, Replica } from './replica.ts';
 
 export interface PlacedRecordsDependencies {
   readonly replica: Replica;
   /** The records of linearizable buckets. Absent: there are none. */
-  readonly agreed?: Pick<AgreedRecords, 'take'>;
+  readonly agreed?: Pick<LinearizableRecords, 'take'>;
   readonly buckets: ReadonlyMap<string, Bucket>;
   readonly hash64: Hash64;
   readonly partitions: number;
@@ -122,7 +122,7 @@ export class PlacedRecords {
 const nothing = new Uint8Array(0);
 const requestIdLength = 16;
 
-function damagedRecord(): ReplyBody {
+function corruptRecord(): ReplyBody {
   return replicaError(ReplicaError_Kind.KIND_RECORD_DAMAGED, 'the stored record failed its checksum');
 }
 
@@ -132,8 +132,8 @@ const changedAndSynced: ReplyBody = {
   value: { changed: true, synced: true, record: undefined },
 };
 
-function answerToMerge({ origin }: CallOf<'merge'>, { outcome, stored }: Queued<MergedRecord>): PeerAnswer {
-  if (outcome.kind === 'damaged') return damagedRecord();
+function responseToMerge({ origin }: CallOf<'merge'>, { outcome, stored }: Queued<MergedRecord>): PeerResponse {
+  if (outcome.kind === 'damaged') return corruptRecord();
   const { changed, synced, withoutReplaced } = outcome;
   const record = origin === Origin.ORIGIN_READ_REPAIR ? withoutReplaced : undefined;
   const reply: ReplyBody =
@@ -152,7 +152,7 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
         case 'absent':
           return { $case: 'stored', value: { found: false, record: nothing, digest: nothing } };
         case 'damaged':
-          return damagedRecord();
+          return corruptRecord();
         case 'found': {
           const { record } = stored;
           const value = digestOnly
@@ -164,7 +164,7 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
     },
 
     merge: (call, { placedBy }) => {
-      const restoreDamaged = call.origin === Origin.ORIGIN_RESTORE;
+      const restoreCorrupt = call.origin === Origin.ORIGIN_RESTORE;
       if (
         call.origin === Origin.ORIGIN_HINT &&
         records.isHintOutdated(call.key, call.record, call.receiverMark)
@@ -173,16 +173,16 @@ export function replicaCalls(records: PlacedRecords): Pick<PeerCallHandlers, 're
         return replicaError(ReplicaError_Kind.KIND_OUTDATED, message);
       }
       const { sync } = call;
-      const queued = records.queueMerge(call.key, call.record, { sync, restoreDamaged, placedBy });
+      const queued = records.queueMerge(call.key, call.record, { sync, restoreCorrupt, placedBy });
       return queued instanceof Promise
-        ? queued.then((later) => answerToMerge(call, later))
-        : answerToMerge(call, queued);
+        ? queued.then((later) => responseToMerge(call, later))
+        : responseToMerge(call, queued);
     },
 
     find: ({ key, requestId }) => {
       if (requestId.length !== requestIdLength) throw new MalformedError('a request id has 16 bytes');
       const found = records.findWrite(key, requestId);
-      if (found.kind === 'damaged') return damagedRecord();
+      if (found.kind === 'damaged') return corruptRecord();
       if (found.kind === 'unseen') return { $case: 'found', value: { found: false, dot: undefined } };
       const reply: ReplyBody = { $case: 'found', value: { found: true, dot: found.dot } };
       return found.stored === undefined ? reply : found.stored.then(() => reply);

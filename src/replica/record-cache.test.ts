@@ -31,13 +31,13 @@ class Disk implements Records {
   }[] = [];
   #applied = 0;
   reads = 0;
-  isDamaged = false;
+  isCorrupt = false;
   isWalked = false;
 
   read(_partition: number, key: Uint8Array): StoredRead {
     this.reads++;
     if (this.failure !== undefined) throw this.failure;
-    if (this.isDamaged) return { kind: 'damaged' };
+    if (this.isCorrupt) return { kind: 'damaged' };
     const record = this.#stored.get(String(key));
     return record === undefined ? { kind: 'absent' } : { kind: 'found', record: new Uint8Array(record) };
   }
@@ -180,7 +180,7 @@ test('what is on the disk is read, whatever memory holds: for comparisons, and f
 
   void put(pending, 'a', 2);
   await disk.confirm();
-  disk.isDamaged = true;
+  disk.isCorrupt = true;
   expect(pending.current(p1, recordKey).kind).toBe('found');
   disk.isWalked = true;
   expect(pending.current(p1, recordKey)).toEqual({ kind: 'damaged' });
@@ -192,12 +192,12 @@ test('a record is given up only while it is damaged on the disk', async () => {
   void put(pending, 'a', 1);
   await disk.confirm();
   const place = { recordKey: Buffer.from('a'), partition: p1 };
-  expect(pending.removeDamaged(place)).toBe(false);
-  disk.isDamaged = true;
-  expect(pending.removeDamaged(place)).toBe(true);
+  expect(pending.removeCorrupt(place)).toBe(false);
+  disk.isCorrupt = true;
+  expect(pending.removeCorrupt(place)).toBe(true);
   // On its way already.
-  expect(pending.removeDamaged(place)).toBe(false);
-  disk.isDamaged = false;
+  expect(pending.removeCorrupt(place)).toBe(false);
+  disk.isCorrupt = false;
   await disk.confirm();
   expect(pending.read(p1, place.recordKey)).toEqual({ kind: 'absent' });
 });
@@ -218,7 +218,7 @@ test('what is removed for good is looked at on the disk: one that is damaged the
   void put(pending, 'a', 1);
   await disk.confirm();
   expect(counterOf(pending, 'a')).toBe(1);
-  disk.isDamaged = true;
+  disk.isCorrupt = true;
   const place = { recordKey: Buffer.from('a'), partition: p1 };
   expect(pending.remove(place, () => true)).toEqual({ kind: 'kept' });
   expect(pending.read(p1, place.recordKey)).toEqual({ kind: 'damaged' });

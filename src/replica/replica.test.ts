@@ -35,9 +35,9 @@ const bucket: Bucket = {
   valueBytesMax: 1024,
 };
 const records = { from: Uint8Array.of(1), to: Uint8Array.of(2) };
-const synced = { sync: true, forgetDamaged: false };
-const repair = { sync: true, restoreDamaged: true };
-const write = { sync: true, restoreDamaged: false };
+const synced = { sync: true, forgetCorrupt: false };
+const repair = { sync: true, restoreCorrupt: true };
+const write = { sync: true, restoreCorrupt: false };
 
 interface Store {
   readonly engine: ControlledEngine;
@@ -204,9 +204,9 @@ test('what is there already is written again only where the disk is asked for', 
   const [store, peer] = await Promise.all([openReplica(), openReplica()]);
   const key = keyOf('k');
   const { bytes } = written(await coordinate(peer, key, intentOf('v'), synced));
-  await store.replica.merge(key, bytes, { sync: false, restoreDamaged: false });
+  await store.replica.merge(key, bytes, { sync: false, restoreCorrupt: false });
   const before = store.engine.writes;
-  expect(await store.replica.merge(key, bytes, { sync: false, restoreDamaged: false })).toEqual({
+  expect(await store.replica.merge(key, bytes, { sync: false, restoreCorrupt: false })).toEqual({
     kind: 'merged',
     changed: false,
     synced: false,
@@ -240,9 +240,9 @@ for (const [what, change] of [
     const theirs = written(await coordinate(peer, key, intentOf('theirs'), synced));
     expect(await store.engine.replace(records, change)).toBe(1);
 
-    const before = store.replica.damageOf(key.recordKey);
+    const before = store.replica.corruptionOf(key.recordKey);
     expect(await coordinate(store, key, intentOf('v'), synced)).toEqual({ kind: 'damaged' });
-    expect(store.replica.damageOf(key.recordKey)).not.toBe(before);
+    expect(store.replica.corruptionOf(key.recordKey)).not.toBe(before);
     expect(store.replica.findWrite(key, new Uint8Array(16).fill(7))).toEqual({ kind: 'damaged' });
     // One coordinator's record is not all that was acknowledged here.
     expect(await store.replica.merge(key, theirs.bytes, write)).toEqual({ kind: 'damaged' });
@@ -260,7 +260,7 @@ test('what was forgotten with a damaged record is not counted on from', async ()
   const before = written(await coordinate(store, key, intentOf('v', addSibling, 7), synced));
   await store.engine.replace(records, (value) => value.with(0, 0xff));
   const after = written(
-    await coordinate(store, key, intentOf('w', addSibling), { ...synced, forgetDamaged: true }),
+    await coordinate(store, key, intentOf('w', addSibling), { ...synced, forgetCorrupt: true }),
   );
   expect(after.dot.epoch).toBeGreaterThan(before.dot.epoch);
   // The first write is gone, so its retry must not be answered as if it were there.
@@ -271,22 +271,22 @@ test('what was forgotten with a damaged record is not counted on from', async ()
 
 test('what memory holds and the disk has damaged since is written again before it is acknowledged again', async () => {
   const [store, peer] = await Promise.all([openReplica(undefined, 2 ** 20), openReplica()]);
-  const buffered = { sync: false, forgetDamaged: false };
+  const buffered = { sync: false, forgetCorrupt: false };
   const rot = (): Promise<number> => store.engine.replace(records, (value) => value.with(0, 0xff));
   const retried = keyOf('retried');
   const first = written(await coordinate(store, retried, intentOf('v', addSibling, 7), buffered));
   expect(await rot()).toBe(1);
   const second = written(await coordinate(store, retried, intentOf('v', addSibling, 7), buffered));
   expect([second.replayed, second.dot]).toEqual([true, first.dot]);
-  expect(store.replica.isDamaged(retried)).toBe(false);
+  expect(store.replica.isCorrupt(retried)).toBe(false);
 
   const sent = keyOf('sent');
   const { bytes } = written(await coordinate(peer, sent, intentOf('w'), synced));
-  await store.replica.merge(sent, bytes, { sync: false, restoreDamaged: false });
+  await store.replica.merge(sent, bytes, { sync: false, restoreCorrupt: false });
   expect(await rot()).toBe(2);
-  const merged = await store.replica.merge(sent, bytes, { sync: false, restoreDamaged: false });
+  const merged = await store.replica.merge(sent, bytes, { sync: false, restoreCorrupt: false });
   expect(merged).toEqual({ kind: 'merged', changed: false, synced: false });
-  expect(store.replica.isDamaged(sent)).toBe(false);
+  expect(store.replica.isCorrupt(sent)).toBe(false);
   expect(valuesOf(stored(store, sent))).toEqual(['w']);
 });
 

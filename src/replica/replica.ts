@@ -12,7 +12,7 @@ import { type VersionedRecord, versionOfRequest } from '../core/causality/record
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsLiveData } from '../core/causality/record-growth.ts';
 import { type RequestMemory, receiveRecord } from '../core/causality/request-memory.ts';
-import type { CoordinatedWrite, Queued, RefusedWrite } from '../core/coordinator/write-outcome.ts';
+import type { CoordinatedWrite, Queued, RejectedWrite } from '../core/coordinator/write-outcome.ts';
 import { updateOfRequest } from '../core/crdt/typed-state.ts';
 import type { PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
@@ -72,7 +72,7 @@ export interface PlacedKey {
 
 export interface MergeOptions {
   readonly sync: boolean;
-  readonly restoreDamaged: boolean;
+  readonly restoreCorrupt: boolean;
   readonly unread?: boolean;
   /** This replica has nothing for the key. */
   readonly isNew?: boolean;
@@ -142,19 +142,19 @@ export class Replica {
     return this.#pending.remove(key, mayRemove);
   }
 
-  /** See `PendingRecords.damageOf`. */
-  damageOf(recordKey: Uint8Array): number {
-    return this.#pending.damageOf(recordKey);
+  /** See `PendingRecords.corruptionOf`. */
+  corruptionOf(recordKey: Uint8Array): number {
+    return this.#pending.corruptionOf(recordKey);
   }
 
-  /** See `PendingRecords.isDamaged`. Throws EngineError. */
-  isDamaged(key: PlacedKey): boolean {
-    return this.#pending.isDamaged(key);
+  /** See `PendingRecords.isCorrupt`. Throws EngineError. */
+  isCorrupt(key: PlacedKey): boolean {
+    return this.#pending.isCorrupt(key);
   }
 
-  /** Removes a damaged record of which no other replica has anything: see `PendingRecords.removeDamaged`. Throws EngineError. */
-  removeDamaged(key: RecordPlace): boolean {
-    return this.#pending.removeDamaged(key);
+  /** Removes a damaged record of which no other replica has anything: see `PendingRecords.removeCorrupt`. Throws EngineError. */
+  removeCorrupt(key: RecordPlace): boolean {
+    return this.#pending.removeCorrupt(key);
   }
 
   /** The stored record. Throws EngineError: a failed disk is not an absent key. */
@@ -193,7 +193,7 @@ export class Replica {
       /** An earlier attempt at the same request that another replica remembers. */
       readonly attempt?: Dot | undefined;
       /** Start from nothing if the stored record is damaged. Only allowed after the peers were asked for it. */
-      readonly forgetDamaged: boolean;
+      readonly forgetCorrupt: boolean;
       /** The identity that makes the version. Default: this replica. */
       readonly own?: OwnReplica;
     },
@@ -202,7 +202,7 @@ export class Replica {
     const own = options.own ?? ('others' in intent ? withOneEpoch(this.#deps.identity) : this.#deps.identity);
     try {
       const current = this.#pending.current(key.partition, key.recordKey);
-      if (current.kind === 'damaged' && !options.forgetDamaged)
+      if (current.kind === 'damaged' && !options.forgetCorrupt)
         return { outcome: { kind: 'damaged' }, stored: undefined };
       const held = current.kind === 'found' ? current : undefined;
       const decision = this.#closed(this.#decide(key, held?.record, intent, own, options));
@@ -216,9 +216,9 @@ export class Replica {
         return this.coordinate(key, alone, { ...options, own });
       }
       if (why !== undefined || decision.kind === 'refused' || bytes === undefined) {
-        const refused = { kind: 'refused', why: why as RefusedWrite['why'], record: held?.record } as const;
+        const rejected = { kind: 'refused', why: why as RejectedWrite['why'], record: held?.record } as const;
         // The answer contains the record, so it must not contain anything that a crash could still undo.
-        return { outcome: refused, stored: held?.stored };
+        return { outcome: rejected, stored: held?.stored };
       }
       const { record, dot, context } = decision;
       const replayed = decision.kind === 'replayed';
@@ -323,7 +323,7 @@ export class Replica {
     options: MergeOptions,
   ): Queued<MergedRecord> {
     const current = options.isNew ? absent : this.#pending.current(key.partition, key.recordKey);
-    if (current.kind === 'damaged' && !options.restoreDamaged)
+    if (current.kind === 'damaged' && !options.restoreCorrupt)
       return { outcome: { kind: 'damaged' }, stored: undefined };
     const held = current.kind === 'found' ? current : undefined;
     const { requests, identity } = this.#deps;
@@ -359,7 +359,7 @@ export class Replica {
    * memory, and another acknowledgement says that it is there. Throws EngineError.
    */
   #isStored(key: PlacedKey, held: Extract<CurrentRecord, { kind: 'found' }> | undefined): boolean {
-    return held?.stored !== undefined || !this.isDamaged(key);
+    return held?.stored !== undefined || !this.isCorrupt(key);
   }
 
   /** The dot of the write with this request id, if the record or the short memory knows it. Throws EngineError. */

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { type PartitionId, partitionId } from '../core/identity.ts';
 import { recordKeyOf } from '../core/layout/record-key.ts';
 import { absentSince } from '../core/linearizable/linearizable-record.ts';
-import { encodeAgreedRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { StoredRead } from '../storage/stores/record-store.ts';
 import { StoredBytes } from './stored-bytes.ts';
@@ -112,7 +112,7 @@ test('a record counts until it expires, and removing it later changes nothing', 
   const second = 1_000_000;
   const day = 86_400 * second;
   const recordOf = (expiresAt: number | undefined, value?: Uint8Array): Uint8Array =>
-    encodeAgreedRecord({ ...absentSince(0), stamp: 1, expiresAt, value }, crc32);
+    encodeLinearizableRecord({ ...absentSince(0), stamp: 1, expiresAt, value }, crc32);
   const brief = recordOf(5 * second, new Uint8Array(1_000));
   const lasting = recordOf(day, new Uint8Array(100));
   const [a, b, c] = ['a', 'b', 'c'].map((key) => place('carts', key, 0)) as [Place, Place, Place];

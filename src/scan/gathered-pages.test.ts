@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { type PartitionId, partitionId } from '../core/identity.ts';
 import { GatheredPages } from './gathered-pages.ts';
-import type { PagesAnswer } from './page-client.ts';
+import type { PagesResponse } from './page-client.ts';
 import type { PageRequest } from './partition-pages.ts';
 
 const range = { from: Uint8Array.of(0), to: Uint8Array.of(9) };
@@ -14,14 +14,14 @@ const request: Omit<PageRequest, 'partition'> = {
 };
 
 /** A home that answers so many partitions at a time. `asked`: the partitions of each call. */
-function homeOf(pagesMax: number): { readonly asked: number[][]; readonly pages: GatheredPages } {
+function replicaOf(pagesMax: number): { readonly asked: number[][]; readonly pages: GatheredPages } {
   const asked: number[][] = [];
   const pageOf = (partition: PartitionId) => ({ records: [], through: undefined, hash: `tree ${partition}` });
   const read = async ({
     partitions,
   }: {
     readonly partitions: readonly PartitionId[];
-  }): Promise<PagesAnswer> => {
+  }): Promise<PagesResponse> => {
     asked.push([...partitions]);
     if (partitions.includes(partitionId(99))) return { kind: 'failed', reason: 'lost' };
     return { kind: 'pages', pages: partitions.slice(0, pagesMax).map(pageOf) };
@@ -30,20 +30,20 @@ function homeOf(pagesMax: number): { readonly asked: number[][]; readonly pages:
 }
 
 async function hashes(pages: GatheredPages, partitions: readonly number[]): Promise<readonly unknown[]> {
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     partitions.map((partition) => pages.read({ ...request, partition: partitionId(partition) }, 1)),
   );
-  return answers.map((answer) => (answer.kind === 'page' ? answer.page.hash : answer.reason));
+  return responses.map((response) => (response.kind === 'page' ? response.page.hash : response.reason));
 }
 
 test('what is wanted in one turn is asked for in one call, and what found no room in the next', async () => {
-  const { asked, pages } = homeOf(2);
+  const { asked, pages } = replicaOf(2);
   expect(await hashes(pages, [1, 2, 3, 5, 8])).toEqual(['tree 1', 'tree 2', 'tree 3', 'tree 5', 'tree 8']);
   expect(asked).toEqual([[1, 2, 3, 5, 8], [3, 5, 8], [8]]);
 });
 
 test('a home that answers one at a time is asked for the others at once, each in a call of its own', async () => {
-  const { asked, pages } = homeOf(1);
+  const { asked, pages } = replicaOf(1);
   expect(await hashes(pages, [1, 2, 3])).toEqual(['tree 1', 'tree 2', 'tree 3']);
   expect(asked).toEqual([[1, 2, 3], [2], [3]]);
 });
@@ -56,7 +56,7 @@ test('an error of the home reaches everybody who waits for it', async () => {
 });
 
 test('requests that differ are asked apart, and a failure is that of all in its call', async () => {
-  const { asked, pages } = homeOf(9);
+  const { asked, pages } = replicaOf(9);
   const other = pages.read({ ...request, content: 'digests', partition: partitionId(7) }, 1);
   const older = pages.read({ ...request, partition: partitionId(8) }, 2);
   expect(await hashes(pages, [4, 99])).toEqual(['lost', 'lost']);

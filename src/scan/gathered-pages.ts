@@ -3,27 +3,27 @@
  * of small ones.
  */
 
-import type { PageAnswer, PageClient, PagesClient } from './page-client.ts';
+import type { PageResponse, PageClient, PagesClient } from './page-client.ts';
 import type { PageRequest } from './partition-pages.ts';
 
 interface WantedPage {
   readonly request: PageRequest;
   readonly placedBy: number;
-  readonly answered: (answer: PageAnswer) => void;
+  readonly answered: (response: PageResponse) => void;
   readonly failed: (error: unknown) => void;
 }
 
 export class GatheredPages implements PageClient {
-  readonly #home: PagesClient;
+  readonly #replica: PagesClient;
   #wanted: WantedPage[] = [];
 
-  constructor(home: PagesClient) {
-    this.#home = home;
+  constructor(replica: PagesClient) {
+    this.#replica = replica;
   }
 
-  read(request: PageRequest, placedBy: number): Promise<PageAnswer> {
-    return new Promise((answered, failed) => {
-      this.#wanted.push({ request, placedBy, answered, failed });
+  read(request: PageRequest, placedBy: number): Promise<PageResponse> {
+    return new Promise((responded, failed) => {
+      this.#wanted.push({ request, placedBy, answered: responded, failed });
       if (this.#wanted.length === 1) queueMicrotask(() => this.#askAll());
     });
   }
@@ -56,12 +56,12 @@ export class GatheredPages implements PageClient {
     const [{ request, placedBy }] = wanted as [WantedPage];
     const { partition: _, ...alike } = request;
     const partitions = wanted.map((page) => page.request.partition);
-    const answer = await this.#home.read({ ...alike, partitions }, placedBy);
-    if (answer.kind === 'failed') {
-      for (const { answered } of wanted) answered(answer);
+    const response = await this.#replica.read({ ...alike, partitions }, placedBy);
+    if (response.kind === 'failed') {
+      for (const { answered: responded } of wanted) responded(response);
       return;
     }
-    const { pages } = answer;
+    const { pages } = response;
     for (const [at, page] of pages.entries()) wanted[at]?.answered({ kind: 'page', page });
     const rest = wanted.slice(pages.length);
     if (rest.length === 0) return;

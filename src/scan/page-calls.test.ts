@@ -24,13 +24,13 @@ test('a partition that is handed over while its page waits is not taken for an e
     throttle: unthrottled,
   });
   const range = { from: Uint8Array.of(0), to: Uint8Array.of(255) };
-  const home = new OwnPages(
+  const replica = new OwnPages(
     pages,
     () => serving,
     () => false,
   );
   const what = { ownerClass: 1, content: 'keys', withDeleted: false, recordsMax: 9 } as const;
-  const own = home.read({ ...what, partitions: [partitionId(1)], range }, 1);
+  const own = replica.read({ ...what, partitions: [partitionId(1)], range }, 1);
   const { scanPartition } = pageCalls(pages, () => serving);
   const call = ScanPartition.create({ ...range, recordsMax: 9 });
   const ofPeer = scanPartition(call, { node: 'n2', placedBy: 1, deadlineMs: 9_000 });
@@ -43,7 +43,7 @@ test('a partition that is handed over while its page waits is not taken for an e
 test('a scan that needs a replica of release 0.1.0 says which node to upgrade', async () => {
   const peer = new PeerPages({
     peer: Hello.create(),
-    call: (_call, _ms, answered) => answered({ kind: 'lost', reason: 'malformed' }),
+    call: (_call, _ms, responded) => responded({ kind: 'lost', reason: 'malformed' }),
   });
   const { timers, ...env } = systemEnv();
   const scan = new PartitionScan(
@@ -58,7 +58,7 @@ test('a scan that needs a replica of release 0.1.0 says which node to upgrade', 
       throttle: unthrottled,
     },
     {
-      ownersOf: () => ({ ownerClass: 1, groups: [{ nodes: [nodeId('n2')], answers: 1 }], layoutVersion: 1 }),
+      ownersOf: () => ({ ownerClass: 1, groups: [{ nodes: [nodeId('n2')], responses: 1 }], layoutVersion: 1 }),
       records: false,
       withDeleted: false,
       read: async () => undefined,

@@ -14,7 +14,7 @@ import {
 import { type CallOutcome, replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
-import type { FailedPage, PagesAnswer, PagesClient } from './page-client.ts';
+import type { FailedPage, PagesResponse, PagesClient } from './page-client.ts';
 import {
   type PagedRecord,
   PageExpiredError,
@@ -104,7 +104,7 @@ export class OwnPages implements PagesClient {
     this.#isStorageFailure = isStorageFailure;
   }
 
-  async read(request: PagesRequest, placedBy: number): Promise<PagesAnswer> {
+  async read(request: PagesRequest, placedBy: number): Promise<PagesResponse> {
     if (placedBy !== this.#serving()) return failed('wrong-layout');
     try {
       const pages = await this.#pages.read(request);
@@ -125,17 +125,17 @@ export class PeerPages implements PagesClient {
     this.#link = link;
   }
 
-  async read(request: PagesRequest, placedBy: number): Promise<PagesAnswer> {
+  async read(request: PagesRequest, placedBy: number): Promise<PagesResponse> {
     const reply = await this.#ask(request, placedBy);
     // Only 0.1.0 leaves the newest storage format out of its handshake.
     if ('kind' in reply) return { ...reply, isUnsupported: this.#link.peer?.newestStorageFormat === 0 };
     const { range, recordsMax } = request;
-    if (reply.reverse || range?.reverse !== true) return answerOf(reply, request);
+    if (reply.reverse || range?.reverse !== true) return responseOf(reply, request);
     // The other node does not know descending order.
     const ascending = { ...range, reverse: false };
-    const first = answerOf(reply, { ...request, range: ascending });
+    const first = responseOf(reply, { ...request, range: ascending });
     if (first.kind === 'failed') return first;
-    const rest = (after: Uint8Array): Promise<PagesAnswer> =>
+    const rest = (after: Uint8Array): Promise<PagesResponse> =>
       this.read({ ...request, range: rangeBehind(ascending, after) }, placedBy);
     return await reversedPage(first.pages[0] as PartitionPage, rest, recordsMax);
   }
@@ -156,12 +156,12 @@ export class PeerPages implements PagesClient {
     };
     const store = this.#link.peer?.replicaId;
     return new Promise((resolve) => {
-      const answered = (outcome: CallOutcome): void => {
+      const responded = (outcome: CallOutcome): void => {
         // A node that has lost its disk meanwhile is not the home that was chosen.
         const isSame = this.#link.peer?.replicaId === store;
         resolve(isSame ? replyOf(outcome) : failed('lost'));
       };
-      this.#link.call({ $case: 'scanPartition', value }, timeoutMs, answered, placedBy);
+      this.#link.call({ $case: 'scanPartition', value }, timeoutMs, responded, placedBy);
     });
   }
 }
@@ -200,7 +200,7 @@ function reasonOf(kind: ReplicaError_Kind): ReplicaFailureReason {
   }
 }
 
-function answerOf(reply: ScannedPartition, request: PagesRequest): PagesAnswer {
+function responseOf(reply: ScannedPartition, request: PagesRequest): PagesResponse {
   const pages = [reply, ...reply.further];
   const isRight = pages.length <= request.partitions.length && pages.every((page) => isPageOf(page, request));
   return isRight ? { kind: 'pages', pages: pages.map(pageOf) } : failed('lost');
@@ -226,10 +226,10 @@ function pageOf({ records, through, hash }: ScannedPartition): PartitionPage {
   };
 }
 
-function pagedRecord({ key, record, digest, live, damaged }: ScannedRecord): PagedRecord {
+function pagedRecord({ key, record, digest, live, damaged: corrupt }: ScannedRecord): PagedRecord {
   return {
     key,
-    digest: damaged ? undefined : textOf(digest),
+    digest: corrupt ? undefined : textOf(digest),
     isLive: live,
     record: record.length === 0 ? undefined : record,
   };

@@ -3,7 +3,7 @@
 import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import type { PageRequest, PagesRequest, PartitionPage } from './partition-pages.ts';
 
-export type PageAnswer = { readonly kind: 'page'; readonly page: PartitionPage } | FailedPage;
+export type PageResponse = { readonly kind: 'page'; readonly page: PartitionPage } | FailedPage;
 
 export interface FailedPage {
   readonly kind: 'failed';
@@ -14,13 +14,13 @@ export interface FailedPage {
 
 /** A home of a partition. `placedBy`: the number of the cluster map that makes it one. */
 export interface PageClient {
-  read(request: PageRequest, placedBy: number): Promise<PageAnswer>;
+  read(request: PageRequest, placedBy: number): Promise<PageResponse>;
 }
 
 /** Pages of the first partitions that were requested: at least one. */
-export type PagesAnswer = { readonly kind: 'pages'; readonly pages: readonly PartitionPage[] } | FailedPage;
+export type PagesResponse = { readonly kind: 'pages'; readonly pages: readonly PartitionPage[] } | FailedPage;
 
 /** A home of several partitions. */
 export interface PagesClient {
-  read(request: PagesRequest, placedBy: number): Promise<PagesAnswer>;
+  read(request: PagesRequest, placedBy: number): Promise<PagesResponse>;
 }

@@ -90,9 +90,9 @@ test('the pages of several partitions end where there is no room for more, betwe
   });
   const read = async (recordsMax: number): Promise<unknown> => {
     const partitions = held.map((_, at) => partitionId(at));
-    const answer = await pages.read({ ...request, partitions, recordsMax });
-    expect(answer.map(({ hash }) => hash)).toEqual(answer.map((_, at) => `tree ${at}`));
-    return answer.map(({ records, through }) => [...records.map(({ key }) => key[0]), through?.[0]]);
+    const response = await pages.read({ ...request, partitions, recordsMax });
+    expect(response.map(({ hash }) => hash)).toEqual(response.map((_, at) => `tree ${at}`));
+    return response.map(({ records, through }) => [...records.map(({ key }) => key[0]), through?.[0]]);
   };
   expect(await read(1)).toEqual([[1, 1]]);
   expect(await read(2)).toEqual([[1, 2, undefined], [undefined]]);
@@ -111,7 +111,7 @@ test('a node that only lists in ascending order is read to the end for its last 
   const asked: number[] = [];
   const link = (hashOf: (from: number) => number) => ({
     peer: undefined,
-    call: (({ value }: { value: ScanPartition }, _ms: number, answered: (outcome: CallOutcome) => void) => {
+    call: (({ value }: { value: ScanPartition }, _ms: number, responded: (outcome: CallOutcome) => void) => {
       const from = value.from[0] as number;
       asked.push(from);
       const rest = keys.filter((key) => isInRange(value, Uint8Array.of(key)));
@@ -120,14 +120,14 @@ test('a node that only lists in ascending order is read to the end for its last 
         .map((key) => ScannedRecord.create({ key: Uint8Array.of(key), live: true }));
       const through = rest.length > 3 ? (listed.at(-1)?.key ?? Uint8Array.of()) : Uint8Array.of();
       const page = ScannedPartition.create({ records: listed, through, hash: Uint8Array.of(hashOf(from)) });
-      answered({ kind: 'reply', reply: { $case: 'scannedPartition', value: page } });
+      responded({ kind: 'reply', reply: { $case: 'scannedPartition', value: page } });
     }) as PeerLink['call'],
   });
   const range = { from: Uint8Array.of(1), to: Uint8Array.of(7), reverse: true };
   const read = async (hashOf: (from: number) => number, recordsMax: number): Promise<unknown> => {
-    const answer = await new PeerPages(link(hashOf)).read({ ...request, range, recordsMax }, 1);
-    if (answer.kind === 'failed') return answer;
-    const [{ records, through, hash }] = answer.pages as [PartitionPage];
+    const response = await new PeerPages(link(hashOf)).read({ ...request, range, recordsMax }, 1);
+    if (response.kind === 'failed') return response;
+    const [{ records, through, hash }] = response.pages as [PartitionPage];
     return [records.map(({ key }) => key[0]), through?.[0], hash];
   };
   expect(await read(() => 65, 4)).toEqual([[6, 5, 4, 3], 3, 'A']);
@@ -151,16 +151,16 @@ test('a few pages are under way at a time, and one that nobody waits for any mor
   const { scanPartition } = pageCalls(pages, () => 1);
   const call = ScanPartition.create({ from: Uint8Array.of(0), to: Uint8Array.of(255), recordsMax: 9 });
   const context = { node: 'n2', placedBy: 1 };
-  const answers = Array.from({ length: 6 }, (_, at) =>
+  const responses = Array.from({ length: 6 }, (_, at) =>
     scanPartition(call, { ...context, deadlineMs: at === 4 ? 1_000 : 9_000 }),
   );
   await vi.waitFor(() => expect(grants).toHaveLength(4));
   expect(begun).toBe(4);
-  env.standStill(1_000);
+  env.stall(1_000);
   grants[0]?.();
-  expect(await answers[4]).toMatchObject({ $case: 'error', value: { kind: ReplicaError_Kind.KIND_EXPIRED } });
+  expect(await responses[4]).toMatchObject({ $case: 'error', value: { kind: ReplicaError_Kind.KIND_EXPIRED } });
   await vi.waitFor(() => expect(grants).toHaveLength(5));
   expect(begun).toBe(5);
   for (const grant of grants) grant();
-  expect(await answers[5]).toMatchObject({ $case: 'scannedPartition' });
+  expect(await responses[5]).toMatchObject({ $case: 'scannedPartition' });
 });

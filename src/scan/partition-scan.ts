@@ -6,7 +6,7 @@
  * any Get.
  */
 
-import { type AnswerGroup, mostAnswers } from '../core/coordinator/consistency-level.ts';
+import { type ResponseGroup, mostResponses } from '../core/coordinator/consistency-level.ts';
 import { OperationError, type ReplicaFailure } from '../core/coordinator/failure.ts';
 import { tooFewUp, unmetLevel } from '../core/coordinator/unmet-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
@@ -14,7 +14,7 @@ import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { firstOfGroups } from '../core/scan/first-of-groups.ts';
 import { joinPages } from '../core/scan/joined-pages.ts';
 import { lastOfThrough, orderOf, type RecordRange, rangeThrough } from '../core/scan/key-range.ts';
-import { nearestHomes } from '../core/scan/nearest-replicas.ts';
+import { nearestReplicas } from '../core/scan/nearest-replicas.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
 import type { PageClient } from './page-client.ts';
@@ -24,7 +24,7 @@ import type { PagedRecord, PageRequest, PartitionPage } from './partition-pages.
 export interface ScannedOwners {
   /** See core/layout/owner-class.ts. */
   readonly ownerClass: number;
-  readonly groups: readonly AnswerGroup[];
+  readonly groups: readonly ResponseGroup[];
   /** The number of the map with these owners. */
   readonly layoutVersion: number;
 }
@@ -84,7 +84,7 @@ const readsMax = 32;
 /** Reading one key from several homes costs as much as listing this many records. */
 const recordsPerRead = 20;
 
-type Homes = readonly [NodeId, ...NodeId[]];
+type Replicas = readonly [NodeId, ...NodeId[]];
 
 /** One partition of one scan. */
 export class PartitionScan<Read> {
@@ -108,20 +108,20 @@ export class PartitionScan<Read> {
   async next(range: RecordRange): Promise<ScannedPart<Read>> {
     for (let attempt = 1; ; attempt++) {
       const owners = this.#content.ownersOf(this.#partition);
-      const homes = this.#choose(owners);
-      const part = await this.#read(owners, homes, range);
+      const replicas = this.#choose(owners);
+      const part = await this.#read(owners, replicas, range);
       if (typeof part !== 'string')
         return this.#content.groups === true ? { ...part, ...firstOfGroups(part.found, part.through) } : part;
       if (attempt === attemptsMax) throw this.#failure(owners);
       if (part === 'other-map') await this.#newerMap(owners);
       // Other homes are asked at once. The same ones may only have been busy, so there is a pause first.
-      else if (this.#choose(owners).every((home) => homes.includes(home)))
+      else if (this.#choose(owners).every((replica) => replicas.includes(replica)))
         await this.#pause(pauseMs * attempt);
     }
   }
 
   /** Throws OperationError if too few homes are up. */
-  #choose({ groups }: ScannedOwners): Homes {
+  #choose({ groups }: ScannedOwners): Replicas {
     const [first] = groups;
     const nodes =
       first !== undefined && groups.length === 1
@@ -133,8 +133,8 @@ export class PartitionScan<Read> {
       this.#failures.size === 0
         ? up
         : [...up.filter((node) => !hasFailed(node)), ...up.filter((node) => hasFailed(node))];
-    const chosen = nearestHomes(groups, ordered);
-    if (chosen !== undefined && chosen.length > 0) return chosen as unknown as Homes;
+    const chosen = nearestReplicas(groups, ordered);
+    if (chosen !== undefined && chosen.length > 0) return chosen as unknown as Replicas;
     // Without any group, nobody owns the partition at this moment.
     const nobody = { kind: 'not-enough-replicas', required: 1, alive: 0 } as const;
     throw tooFewUp(groups, (node) => up.includes(node)) ?? new OperationError(nobody);
@@ -142,14 +142,14 @@ export class PartitionScan<Read> {
 
   async #read(
     owners: ScannedOwners,
-    homes: Homes,
+    replicas: Replicas,
     range: RecordRange,
   ): Promise<ScannedPart<Read> | 'failed' | 'other-map'> {
     const content = this.#content.records ? 'records' : 'keys';
     const { withDeleted } = this.#content;
     let listed = range;
     if (!this.#differs) {
-      const pages = await this.#ask(owners, homes, (at) =>
+      const pages = await this.#ask(owners, replicas, (at) =>
         at === 0 ? { range, content, withDeleted } : { range: undefined, content, withDeleted },
       );
       if (typeof pages === 'string') return pages;
@@ -160,7 +160,7 @@ export class PartitionScan<Read> {
       // Up to where the first home came, and no further.
       if (first.through !== undefined) listed = rangeThrough(range, first.through);
     }
-    const pages = await this.#ask(owners, homes, (at) => ({
+    const pages = await this.#ask(owners, replicas, (at) => ({
       range: listed,
       content: at === 0 && this.#content.records ? 'records' : 'digests',
       // One home may have a value while another has its deletion.
@@ -175,28 +175,28 @@ export class PartitionScan<Read> {
 
   async #ask(
     { ownerClass, layoutVersion }: ScannedOwners,
-    homes: Homes,
+    replicas: Replicas,
     what: (at: number) => Pick<PageRequest, 'range' | 'content' | 'withDeleted'>,
   ): Promise<readonly [PartitionPage, ...PartitionPage[]] | 'failed' | 'other-map'> {
     const { recordsMax } = this.#content;
-    const answers = await Promise.all(
-      homes.map((home, at) =>
+    const responses = await Promise.all(
+      replicas.map((replica, at) =>
         this.#deps
-          .clientOf(home)
+          .clientOf(replica)
           .read({ ownerClass, partition: this.#partition, recordsMax, ...what(at) }, layoutVersion),
       ),
     );
     const pages: PartitionPage[] = [];
-    for (const [at, answer] of answers.entries()) {
-      if (answer.kind === 'page') pages.push(answer.page);
+    for (const [at, response] of responses.entries()) {
+      if (response.kind === 'page') pages.push(response.page);
       else {
-        this.#failures.set(homes[at] as NodeId, answer.reason);
-        if (answer.isUnsupported === true) this.#unsupported.add(homes[at] as NodeId);
+        this.#failures.set(replicas[at] as NodeId, response.reason);
+        if (response.isUnsupported === true) this.#unsupported.add(replicas[at] as NodeId);
       }
     }
-    if (answers.some((answer) => answer.kind === 'failed' && answer.reason === 'wrong-layout'))
+    if (responses.some((response) => response.kind === 'failed' && response.reason === 'wrong-layout'))
       return 'other-map';
-    return pages.length < homes.length ? 'failed' : (pages as [PartitionPage, ...PartitionPage[]]);
+    return pages.length < replicas.length ? 'failed' : (pages as [PartitionPage, ...PartitionPage[]]);
   }
 
   /** Reads the keys on which the pages differ. */
@@ -247,12 +247,12 @@ export class PartitionScan<Read> {
       return new OperationError({ kind: 'not-ready', problem });
     }
     const failures = [...this.#failures].map(([node, reason]) => ({ node, reason }));
-    const homes = new Set(groups.flatMap(({ nodes }) => nodes));
+    const replicas = new Set(groups.flatMap(({ nodes }) => nodes));
     return unmetLevel({
       outcome: 'not-a-write',
-      required: mostAnswers(groups),
-      alive: this.#deps.nearest([...homes]).length,
-      answered: [...homes].filter((node) => !this.#failures.has(node)).length,
+      required: mostResponses(groups),
+      alive: this.#deps.nearest([...replicas]).length,
+      answered: [...replicas].filter((node) => !this.#failures.has(node)).length,
       failures,
     });
   }

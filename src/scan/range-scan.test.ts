@@ -6,7 +6,7 @@ import type { PartitionScanDependencies } from './partition-scan.ts';
 import { type FoundKeys, scanRange, scanStart } from './range-scan.ts';
 
 const partitions = 256;
-const home = nodeId('n1');
+const replica = nodeId('n1');
 
 /** A scan of one key for each partition, whose record has so many bytes. `asked`: the partitions that the home was asked for, in order. */
 function scanOf(bytesOf: (partition: number) => number): {
@@ -29,7 +29,7 @@ function scanOf(bytesOf: (partition: number) => number): {
     throttle: unthrottled,
   };
   const options = {
-    ownersOf: () => ({ ownerClass: 1, groups: [{ nodes: [home], answers: 1 }], layoutVersion: 1 }),
+    ownersOf: () => ({ ownerClass: 1, groups: [{ nodes: [replica], responses: 1 }], layoutVersion: 1 }),
     range: { from: Uint8Array.of(0), to: Uint8Array.of(255, 255) },
     from: scanStart,
     records: true,

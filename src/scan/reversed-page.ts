@@ -3,7 +3,7 @@
  * for each page.
  */
 
-import type { PagesAnswer } from './page-client.ts';
+import type { PagesResponse } from './page-client.ts';
 import type { PagedRecord, PartitionPage } from './partition-pages.ts';
 
 /** The approximate size of a page, like that of pages that nodes make themselves. */
@@ -15,9 +15,9 @@ const pageBytesMax = 256 * 1024;
  */
 export async function reversedPage(
   first: PartitionPage,
-  read: (after: Uint8Array) => Promise<PagesAnswer>,
+  read: (after: Uint8Array) => Promise<PagesResponse>,
   recordsMax: number,
-): Promise<PagesAnswer> {
+): Promise<PagesResponse> {
   let last: readonly PagedRecord[] = [];
   let isCut = false;
   let page = first;
@@ -27,9 +27,9 @@ export async function reversedPage(
     last = fitting(records, recordsMax);
     isCut ||= last.length < records.length;
     if (page.through === undefined) break;
-    const answer = await read(page.through);
-    if (answer.kind === 'failed') return answer;
-    page = answer.pages[0] as PartitionPage;
+    const response = await read(page.through);
+    if (response.kind === 'failed') return response;
+    page = response.pages[0] as PartitionPage;
     // Only if the hash was the same before every page do they all show the same records.
     if (page.hash !== hash) hash = undefined;
   }

@@ -2,7 +2,7 @@
 
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
-import { ComparisonStore } from './stores/exchange-store.ts';
+import { ExchangeStore } from './stores/exchange-store.ts';
 import type { EngineError, EngineKind, OpenEngine, StorageEngine } from './engine.ts';
 import { type CommittedBatch, GroupCommit } from './engines/group-commit.ts';
 import { type HintStore, openHintStore } from './stores/hint-store.ts';
@@ -10,7 +10,7 @@ import { IdentityError, type IdentityOptions } from './stores/identity-format.ts
 import { type IdentityStore, openIdentityStore } from './stores/identity-store.ts';
 import { hasForgottenPromises, openPromiseStore, type PromiseStore } from './stores/promise-store.ts';
 import { RecordStore } from './stores/record-store.ts';
-import { type SetAside, setDirectoryAside } from './data-directory/quarantine.ts';
+import { type Quarantine, quarantineDirectory } from './data-directory/quarantine.ts';
 import { openTombstoneStore, type TombstoneStore } from './stores/tombstone-store.ts';
 import { TreeStore } from './stores/tree-store.ts';
 
@@ -20,7 +20,7 @@ export interface DataStoreDependencies {
   /** Called for every batch that was written, with what the disk took. */
   readonly onCommit: (batch: CommittedBatch) => void;
   /** Moves an outdated data directory out of the way. Default: in the file system. */
-  readonly setAside?: SetAside;
+  readonly quarantine?: Quarantine;
 }
 
 export interface DataStoreOptions extends IdentityOptions {
@@ -35,10 +35,10 @@ export interface DataStore {
   readonly hints: HintStore;
   readonly trees: TreeStore;
   readonly tombstones: TombstoneStore;
-  readonly comparisons: ComparisonStore;
+  readonly comparisons: ExchangeStore;
   readonly promises: PromiseStore;
   /** Where the former data directory was moved at opening, because it was outdated. The store is new and empty. */
-  readonly setAsideTo: string | undefined;
+  readonly quarantinedAt: string | undefined;
   /** The log ended in a half-written batch, which was dropped at opening. See `StorageEngine.tailDropped`. */
   readonly tailDropped: boolean;
   /** The first failed write, after which nothing is stored or acknowledged any more. */
@@ -66,14 +66,14 @@ export async function openDataStore(
     if (!(error instanceof IdentityError) || error.code !== 'outdated') throw error;
   }
   const stamp = new Date(dependencies.env.clock.wallMicros() / 1_000).toISOString().replace(/[:.]/g, '-');
-  const setAsideTo = await (dependencies.setAside ?? setDirectoryAside)(options.path, stamp);
-  return await openOnce(dependencies, options, setAsideTo);
+  const quarantinedAt = await (dependencies.quarantine ?? quarantineDirectory)(options.path, stamp);
+  return await openOnce(dependencies, options, quarantinedAt);
 }
 
 async function openOnce(
   dependencies: DataStoreDependencies,
   options: DataStoreOptions,
-  setAsideTo: string | undefined,
+  quarantinedAt: string | undefined,
 ): Promise<DataStore> {
   const { env } = dependencies;
   const engine = await dependencies.openEngine({
@@ -84,7 +84,7 @@ async function openOnce(
     timers: env.timers,
   });
   try {
-    return await openStores(dependencies, options, engine, env, setAsideTo);
+    return await openStores(dependencies, options, engine, env, quarantinedAt);
   } catch (error) {
     // The first error says more than those that follow from it.
     await engine.close().catch(() => undefined);
@@ -97,7 +97,7 @@ async function openStores(
   options: DataStoreOptions,
   engine: StorageEngine,
   env: Env,
-  setAsideTo: string | undefined,
+  quarantinedAt: string | undefined,
 ): Promise<DataStore> {
   // One queue for everything, so that all writes of one tick share an fsync.
   const commit = new GroupCommit({ engine, env, observe: dependencies.onCommit });
@@ -116,9 +116,9 @@ async function openStores(
     hints,
     trees: new TreeStore(shared),
     tombstones,
-    comparisons: new ComparisonStore(shared),
+    comparisons: new ExchangeStore(shared),
     promises,
-    setAsideTo,
+    quarantinedAt,
     tailDropped: engine.tailDropped,
     get failure() {
       return commit.failure;

@@ -104,12 +104,12 @@ test('files that cannot be used change nothing, and people hear of it once', asy
     ],
     [() => unlinkSync(files.key), /ENOENT.*tls\.key/],
   ];
-  for (const [damage, message] of broken) {
+  for (const [corruption, message] of broken) {
     credentials.write(first, authority.certificate);
     await certificates.look();
     expect(certificates.alarms).toEqual([]);
     lines.length = 0;
-    damage();
+    corruption();
     // Somebody may still be writing.
     await certificates.look();
     expect(lines).toEqual([]);

@@ -46,7 +46,7 @@ export class Certificates {
   #texts: CredentialTexts;
   #current: Credentials;
   /** What the last look found, if it could not be used. */
-  #refused: string | undefined;
+  #rejected: string | undefined;
   #problem: string | undefined;
   /** The credentials that passed the test handshake most recently. */
   #accepted: Credentials | undefined;
@@ -122,7 +122,7 @@ export class Certificates {
       );
       await this.#take({ certificate: newCertificate as string, key: newKey as string, ca: newCa });
     } catch (error) {
-      this.#refuse((error as Error).message, (error as Error).message);
+      this.#reject((error as Error).message, (error as Error).message);
     } finally {
       await this.#checkCurrent();
       this.#isLooking = false;
@@ -136,7 +136,7 @@ export class Certificates {
   async #take(texts: CredentialTexts): Promise<void> {
     const found = JSON.stringify(texts);
     if (found === JSON.stringify(this.#texts)) {
-      this.#refused = undefined;
+      this.#rejected = undefined;
       this.#problem = undefined;
       return;
     }
@@ -146,12 +146,12 @@ export class Certificates {
       const problem = await this.#regression(credentials);
       if (problem !== undefined) throw new Error(problem);
     } catch (error) {
-      this.#refuse(found, (error as Error).message);
+      this.#reject(found, (error as Error).message);
       return;
     }
     this.#texts = texts;
     this.#current = credentials;
-    this.#refused = undefined;
+    this.#rejected = undefined;
     this.#problem = undefined;
     for (const listener of this.#listeners) listener();
     this.#log.info(`new certificates are in use, until ${dayText(credentials.chain[0].life)}`);
@@ -217,9 +217,9 @@ export class Certificates {
   }
 
   /** Somebody may be writing the files at this moment, so people hear of a problem only when it is found twice. */
-  #refuse(found: string, problem: string): void {
-    const isNew = this.#refused !== found;
-    this.#refused = found;
+  #reject(found: string, problem: string): void {
+    const isNew = this.#rejected !== found;
+    this.#rejected = found;
     if (isNew || this.#problem === problem) return;
     this.#problem = problem;
     this.#log.error(`new certificates are not used, and those before stay: ${problem}`);

@@ -119,7 +119,7 @@ export class Gate {
       const hasBegun = !this.#silent.has(name);
       if (this.#leave(name, socket) !== undefined && hasBegun) this.#left(socket);
     });
-    readGreeting(socket, (isHandshake) => {
+    readHandshake(socket, (isHandshake) => {
       this.#silent.delete(name);
       if (isHandshake) this.#server.emit('connection', socket);
       else this.#plain(name, socket);
@@ -132,7 +132,7 @@ export class Gate {
     if (this.#options.tls === 'optional') arrival.enter(socket, undefined);
     else {
       const problem = `this port takes TLS only, and the connection is plain text: ${this.#options.advice.plainText}`;
-      this.#refuse(arrival, socket, 'plain-text', problem);
+      this.#reject(arrival, socket, 'plain-text', problem);
     }
   }
 
@@ -155,7 +155,7 @@ export class Gate {
       else {
         const { noCertificate } = this.#options.advice;
         const problem = `this port asks for a certificate, and the connection has shown none: ${noCertificate}`;
-        this.#refuse(arrival, socket, 'no-certificate', problem);
+        this.#reject(arrival, socket, 'no-certificate', problem);
       }
       return;
     }
@@ -164,14 +164,14 @@ export class Gate {
       const problem = certificateProblem(code) ?? 'other';
       const nowMs = this.#dependencies.env.clock.wallMicros() / 1000;
       const text = problemText(problem, code, lifeOf(certificate), nowMs);
-      this.#refuse(arrival, socket, problem, `the certificate that the connection has shown ${text}`);
+      this.#reject(arrival, socket, problem, `the certificate that the connection has shown ${text}`);
       return;
     }
     const { CN: commonName } = socket.getPeerCertificate().subject;
     const caller = callerOf(String(commonName ?? ''), certificate.subjectAltName);
     const problem = this.#options.problemOf?.(caller);
     if (problem !== undefined) {
-      this.#refuse(arrival, socket, 'wrong-name', problem);
+      this.#reject(arrival, socket, 'wrong-name', problem);
       return;
     }
     markCaller(socket, caller);
@@ -208,7 +208,7 @@ export class Gate {
     socket.destroy();
   }
 
-  #refuse({ enter }: Arrival, socket: Socket, reason: string, problem: string): void {
+  #reject({ enter }: Arrival, socket: Socket, reason: string, problem: string): void {
     const report = (): void => {
       this.#dependencies.refused(reason);
       this.#warn(reason, socket, `a connection was refused: ${problem}`);
@@ -262,7 +262,7 @@ export class Gate {
  * Calls back once the first byte tells what is spoken, and leaves everything to be read. A handshake must have sent its first record by
  * then: the state of TLS is a thousand times as large as the few bytes that hold back the rest.
  */
-function readGreeting(socket: Socket, known: (isHandshake: boolean) => void): void {
+function readHandshake(socket: Socket, known: (isHandshake: boolean) => void): void {
   let bytes: Buffer = Buffer.alloc(0);
   const read = (): void => {
     const more = socket.read() as Buffer | null;

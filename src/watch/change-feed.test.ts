@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
-import { ChangeFeed, type ChangesQuestion, type FoundChanges } from './change-feed.ts';
+import { ChangeFeed, type ChangesQuery, type FoundChanges } from './change-feed.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 import { SettledChanges } from './settled-changes.ts';
 
@@ -24,7 +24,7 @@ const layout: WatchedLayout = {
     ownedPartitions: () => [partition],
   }),
 };
-const all: ChangesQuestion['keys'] = {
+const all: ChangesQuery['keys'] = {
   kind: 'range',
   range: { from: Uint8Array.of(0), to: Uint8Array.of(0xff) },
 };
@@ -59,7 +59,7 @@ function node(logBytes = 64 * 1024) {
     if (isKept) feed.changed({ partition, recordKey: keyOf(name) });
   };
   const collect = (name: string): void => void records.delete(name);
-  const question = (): ChangesQuestion => {
+  const query = (): ChangesQuery => {
     const { name: log, end: position } = feed.begin() ?? { name: 0, end: 0 };
     return { keys: all, share, log, position };
   };
@@ -71,16 +71,16 @@ function node(logBytes = 64 * 1024) {
       resolve();
     };
   };
-  return { env, feed, put, collect, question, storeLater, isKept: () => isKept };
+  return { env, feed, put, collect, query, storeLater, isKept: () => isKept };
 }
 
 const told = (found: FoundChanges | undefined): readonly string[] | undefined =>
   found?.entries.map(({ key, record }) => `${Buffer.from(key)}=${Buffer.from(record)}`);
 
 test('who waits is told of a change when it is on the disk', async () => {
-  const { env, feed, put, question, storeLater } = node();
+  const { env, feed, put, query, storeLater } = node();
   let heard: readonly string[] | undefined;
-  const read = feed.read(question(), env.clock.monotonicMs() + 5_000).then((found) => {
+  const read = feed.read(query(), env.clock.monotonicMs() + 5_000).then((found) => {
     heard = told(found);
   });
   const store = storeLater();
@@ -93,8 +93,8 @@ test('who waits is told of a change when it is on the disk', async () => {
 });
 
 test('a change right behind a new cluster map is told to who waited', async () => {
-  const { env, feed, put, question } = node();
-  const behind = question();
+  const { env, feed, put, query } = node();
+  const behind = query();
   const read = feed.read(behind, env.clock.monotonicMs() + 5_000);
   await new Promise(setImmediate);
   feed.layoutChanged();
@@ -105,8 +105,8 @@ test('a change right behind a new cluster map is told to who waited', async () =
 });
 
 test('a key that has changed three times is told once, as it is', async () => {
-  const { feed, put, question } = node();
-  const behind = question();
+  const { feed, put, query } = node();
+  const behind = query();
   for (const value of ['1', '2', '3']) put('a', value);
   put('b', '1');
   const found = await feed.read(behind, 0);
@@ -115,21 +115,21 @@ test('a key that has changed three times is told once, as it is', async () => {
 });
 
 test('a reader that was overtaken is told so, and costs no memory', async () => {
-  const { env, feed, put, question } = node(8 * 1024);
-  const behind = question();
+  const { env, feed, put, query } = node(8 * 1024);
+  const behind = query();
   for (let n = 0; n < 10_000; n++) put(`key ${n}`, 'x');
   expect(feed.logBytes).toBeLessThanOrEqual(8 * 1024);
   expect(await feed.read(behind, 0)).toBeUndefined();
-  const next = feed.read(question(), 0);
+  const next = feed.read(query(), 0);
   env.advance(0);
   expect(await next).toMatchObject({ entries: [] });
 });
 
 test('a reader that missed a deletion which has been collected since is told that it was overtaken', async () => {
-  const { feed, put, collect, question } = node();
-  const behind = question();
+  const { feed, put, collect, query } = node();
+  const behind = query();
   put('a', 'deleted');
-  const level = question();
+  const level = query();
   put('b', '1');
   collect('a');
   expect(await feed.read(behind, 0)).toBeUndefined();
@@ -137,8 +137,8 @@ test('a reader that missed a deletion which has been collected since is told tha
 });
 
 test('a log that nobody asks for is dropped, and the next one has another name', () => {
-  const { env, feed, question, isKept } = node();
-  const before = question();
+  const { env, feed, query, isKept } = node();
+  const before = query();
   env.advance(9_000);
   expect(feed.logOf(before)).toBeDefined();
   env.advance(9_000);
@@ -146,14 +146,14 @@ test('a log that nobody asks for is dropped, and the next one has another name',
   env.advance(2_000);
   expect(isKept()).toBe(false);
   expect(feed.logBytes).toBe(0);
-  const after = question();
+  const after = query();
   expect(after.log).not.toBe(before.log);
   expect(feed.logOf(before)).toBeUndefined();
 });
 
 test('a comparison is told no place of a log before all that is older than the log is on the disk', async () => {
-  const { env, feed, put, question } = node();
-  question();
+  const { env, feed, put, query } = node();
+  query();
   put('a', '1');
   expect(feed.writtenPlace).toBeUndefined();
   env.advance(1_000);
@@ -162,7 +162,7 @@ test('a comparison is told no place of a log before all that is older than the l
 });
 
 test('who waits to be settled is answered when the node stops', async () => {
-  const { env, feed, question } = node();
+  const { env, feed, query } = node();
   const settled = new SettledChanges({
     env,
     feed,
@@ -172,7 +172,7 @@ test('who waits to be settled is answered when the node stops', async () => {
     compare: () => Promise.resolve(undefined),
     onLeftOut: () => undefined,
   });
-  const asked = settled.settle(question(), env.clock.monotonicMs() + 5_000);
+  const asked = settled.settle(query(), env.clock.monotonicMs() + 5_000);
   await new Promise(setImmediate);
   feed.stop();
   env.advance(250);

@@ -6,7 +6,7 @@
 
 import { type PartitionId, partitionId } from '../core/identity.ts';
 import { ChangeLog } from '../core/watch/change-log.ts';
-import { type ComparedHome, ComparedHomes } from '../core/watch/compared-replicas.ts';
+import { type ComparedReplica, ComparedReplicas } from '../core/watch/compared-replicas.ts';
 import type { LogPlace } from '../core/watch/resume-point.ts';
 import { ChangeWaits, isWatched, type WatchedKeys } from '../core/watch/watched-keys.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -48,7 +48,7 @@ export interface ChangeFeedOptions {
 }
 
 /** What a follower asks for. */
-export interface ChangesQuestion {
+export interface ChangesQuery {
   readonly keys: WatchedKeys;
   readonly share: FollowedShare;
   /** The name of the log, and the position in it. */
@@ -86,7 +86,7 @@ export class ChangeFeed {
   readonly #options: ChangeFeedOptions;
   readonly #waits = new ChangeWaits(nameOf);
   /** By owner class. */
-  readonly #compared = new Map<number, ComparedHomes>();
+  readonly #compared = new Map<number, ComparedReplicas>();
   #log: ChangeLog | undefined;
   /** All changes up to here are on the disk. `undefined`: changes that are older than the log may still be on their way. */
   #writtenTo: number | undefined;
@@ -131,7 +131,7 @@ export class ChangeFeed {
   }
 
   /** The log, if it is that of the question and reaches back to its position. */
-  logOf({ log: name, position }: Pick<ChangesQuestion, 'log' | 'position'>): ChangeLog | undefined {
+  logOf({ log: name, position }: Pick<ChangesQuery, 'log' | 'position'>): ChangeLog | undefined {
     const log = this.logNamed(name);
     return log?.reachesBackTo(position) === true ? log : undefined;
   }
@@ -160,7 +160,7 @@ export class ChangeFeed {
    */
   comparedWith(
     ownerClass: number,
-    { node, begunAtMicros, place }: Pick<ComparedHome, 'node' | 'begunAtMicros' | 'place'>,
+    { node, begunAtMicros, place }: Pick<ComparedReplica, 'node' | 'begunAtMicros' | 'place'>,
   ): void {
     const log = this.#log;
     if (log === undefined) return;
@@ -179,10 +179,10 @@ export class ChangeFeed {
   }
 
   /** What comparisons have told about the other homes. */
-  compared(ownerClass: number): ComparedHomes {
+  compared(ownerClass: number): ComparedReplicas {
     let compared = this.#compared.get(ownerClass);
     if (compared === undefined) {
-      compared = new ComparedHomes();
+      compared = new ComparedReplicas();
       this.#compared.set(ownerClass, compared);
     }
     return compared;
@@ -213,16 +213,16 @@ export class ChangeFeed {
    * What has changed behind the position. Waits for the first change until `untilMs`, on the monotonic clock. `undefined`: the log does not reach
    * back there, or a record that has changed since is forgotten. Rejects with EngineError.
    */
-  async read(question: ChangesQuestion, untilMs: number): Promise<FoundChanges | undefined> {
+  async read(query: ChangesQuery, untilMs: number): Promise<FoundChanges | undefined> {
     const { env, layout } = this.#deps;
     const { version } = layout;
-    let { position } = question;
+    let { position } = query;
     for (;;) {
-      const log = this.logOf({ ...question, position });
+      const log = this.logOf({ ...query, position });
       if (log === undefined) return undefined;
       // Rare path, safe: followers then ask for what comes after this piece, as they do after a full one.
       const keysMax = env.rarePath('watch-piece-of-one') ? 1 : keysPerPiece;
-      const found = findChanges(log, position, question, keysMax);
+      const found = findChanges(log, position, query, keysMax);
       if (found.places.size > 0) {
         const read = await this.#told(log, found);
         // Under a newer map this node may have dropped the requested records.
@@ -233,7 +233,7 @@ export class ChangeFeed {
         await new Promise<void>((resolve) => env.timers.endOfTick(resolve));
         continue;
       }
-      const waited = await this.#nextChange(log, question, untilMs);
+      const waited = await this.#nextChange(log, query, untilMs);
       position = waited.position;
       if (!waited.isChanged) return { position, end: position, entries: [] };
     }
@@ -274,7 +274,7 @@ export class ChangeFeed {
    */
   #nextChange(
     log: ChangeLog,
-    { keys, share }: ChangesQuestion,
+    { keys, share }: ChangesQuery,
     untilMs: number,
   ): Promise<{ readonly isChanged: boolean; readonly position: number }> {
     const { clock, timers } = this.#deps.env;
@@ -344,7 +344,7 @@ interface ChangesFound {
 function findChanges(
   log: ChangeLog,
   after: number,
-  { keys, share }: Pick<ChangesQuestion, 'keys' | 'share'>,
+  { keys, share }: Pick<ChangesQuery, 'keys' | 'share'>,
   keysMax: number,
 ): ChangesFound {
   const places = new Map<string, ChangedPlace & { readonly position: number }>();

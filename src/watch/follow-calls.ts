@@ -8,7 +8,7 @@ import type { RecordRange } from '../core/scan/key-range.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
 import type { Env } from '../env/env.ts';
 import { type FollowChanges, FollowChanges_Step, type FollowedChanges } from '../gen/kindred/peer/v1/peer.ts';
-import type { ChangeFeed, ChangesQuestion } from './change-feed.ts';
+import type { ChangeFeed, ChangesQuery } from './change-feed.ts';
 import type { FollowedShares } from './followed-share.ts';
 import type { HeldRecords } from './held-records.ts';
 import type { SettledChanges } from './settled-changes.ts';
@@ -25,7 +25,7 @@ export interface FollowCallsDependencies {
 export const waitMsMax = 10_000;
 
 const nothing = new Uint8Array(0);
-const answer: FollowedChanges = {
+const response: FollowedChanges = {
   lost: false,
   log: 0,
   position: 0,
@@ -37,41 +37,41 @@ const answer: FollowedChanges = {
   others: [],
   end: 0,
 };
-const lost: FollowedChanges = { ...answer, lost: true };
+const lost: FollowedChanges = { ...response, lost: true };
 
 /** Rejects with EngineError, and with MalformedError for an invalid question. */
-export async function answerFollower(
+export async function serveFollower(
   { env, feed, shares, settled, held }: FollowCallsDependencies,
   call: FollowChanges,
 ): Promise<FollowedChanges> {
-  const { step, homes, log, position, waitMs } = call;
+  const { step, homes: replicas, log, position, waitMs } = call;
   const keys = keysOf(call);
-  const share = shares.of(keys, homes);
+  const share = shares.of(keys, replicas);
   if (share === undefined) throw new MalformedError('a record key of no bucket of this cluster');
   if (step === FollowChanges_Step.STEP_BEGIN) {
     const begun = feed.mark();
-    return begun === undefined ? lost : { ...answer, ...begun, end: begun.position };
+    return begun === undefined ? lost : { ...response, ...begun, end: begun.position };
   }
-  const question: ChangesQuestion = { keys, share, log, position };
+  const query: ChangesQuery = { keys, share, log, position };
   const untilMs = env.clock.monotonicMs() + Math.min(waitMs, waitMsMax);
   switch (step) {
     case FollowChanges_Step.STEP_READ: {
-      const found = await feed.read(question, untilMs);
+      const found = await feed.read(query, untilMs);
       if (found === undefined) return lost;
       const { entries, ...read } = found;
       const knownUntil = feed.knownUntil(share, found.position);
       const others = [...feed.others(share, found.position)];
-      return { ...answer, ...read, log, entries: [...entries], knownUntil, others };
+      return { ...response, ...read, log, entries: [...entries], knownUntil, others };
     }
     case FollowChanges_Step.STEP_SETTLE: {
-      const done = await settled.settle(question, untilMs);
+      const done = await settled.settle(query, untilMs);
       const kept = feed.logNamed(log);
-      return kept === undefined ? lost : { ...answer, log, done, end: kept.end };
+      return kept === undefined ? lost : { ...response, log, done, end: kept.end };
     }
     case FollowChanges_Step.STEP_LIST: {
-      const page = await held.list(question, call);
-      const kept = feed.logOf(question);
-      return kept === undefined ? lost : { ...answer, ...page, log, end: kept.end };
+      const page = await held.list(query, call);
+      const kept = feed.logOf(query);
+      return kept === undefined ? lost : { ...response, ...page, log, end: kept.end };
     }
     default:
       throw new MalformedError(`no step ${step} of following changes`);

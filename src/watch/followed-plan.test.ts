@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
-import { scriptedHomes } from '../../test/support/fakes/scripted-replicas.ts';
+import { scriptedReplicas } from '../../test/support/fakes/scripted-replicas.ts';
 import { nodeId } from '../core/identity.ts';
 import { allKeys, recordRangeOf } from '../core/scan/key-range.ts';
 import { FollowedPlans } from './followed-plan.ts';
 import { FollowedShares } from './followed-share.ts';
 
-const homes = [['n2', 'n3'], ['n1', 'n4'], ['n5']];
-const dependencies = scriptedHomes(new FakeEnv(), { homes, answer: () => undefined });
+const replicas = [['n2', 'n3'], ['n1', 'n4'], ['n5']];
+const dependencies = scriptedReplicas(new FakeEnv(), { homes: replicas, response: () => undefined });
 
 test('a watch of a group follows one home', () => {
   const range = recordRangeOf('b', { ...allKeys, group: Buffer.from('g') });

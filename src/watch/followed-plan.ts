@@ -3,7 +3,7 @@
 import type { Crc32 } from '../core/binary.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import { chooseHomes, planOf, planSum } from '../core/watch/followed-replicas.ts';
+import { chooseReplicas, planOf, planSum } from '../core/watch/followed-replicas.ts';
 import { moveWatch } from '../core/watch/moved-watch.ts';
 import type { LogPlace, ResumePoint } from '../core/watch/resume-point.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
@@ -57,7 +57,7 @@ export class FollowedPlans {
   /** Chooses homes that can be followed, this node first. `undefined`: some partition has none. */
   choose(canFollow: (node: NodeId) => boolean): FollowedPlan | undefined {
     const { self } = this.#deps;
-    const list = chooseHomes(this.#partitions, this.#homesOf, self, canFollow);
+    const list = chooseReplicas(this.#partitions, this.#replicasOf, self, canFollow);
     return list && this.withList(list);
   }
 
@@ -65,7 +65,7 @@ export class FollowedPlans {
   withList(list: readonly NodeId[]): FollowedPlan | undefined {
     const { layout, crc32 } = this.#deps;
     if (!this.hasBucket) return undefined;
-    const places = planOf(list, this.#partitions, this.#homesOf);
+    const places = planOf(list, this.#partitions, this.#replicasOf);
     if (places === undefined) return undefined;
     const sharing = this.#sharing(list, places);
     return { list, places, sum: planSum(places, crc32), version: layout.version, sharing };
@@ -75,11 +75,11 @@ export class FollowedPlans {
     const sharing = new Map<NodeId, number[]>();
     for (const [at, partition] of this.#partitions.entries()) {
       const place = places[at] as number;
-      for (const node of this.#homesOf(partition)) {
+      for (const node of this.#replicasOf(partition)) {
         if (node === list[place]) continue;
-        const homes = sharing.get(node);
-        if (homes === undefined) sharing.set(node, [place]);
-        else if (!homes.includes(place)) homes.push(place);
+        const replicas = sharing.get(node);
+        if (replicas === undefined) sharing.set(node, [place]);
+        else if (!replicas.includes(place)) replicas.push(place);
       }
     }
     return sharing;
@@ -94,7 +94,7 @@ export class FollowedPlans {
     // Under another map, its places and what it says about other homes may concern other partitions.
     if (this.withList(point.places.map(({ node }) => node))?.sum !== point.plan) return undefined;
     const known = point.map === this.#deps.layout.version ? point : { ...point, others: [] };
-    const watched = { partitions: this.#partitions, homesOf: this.#homesOf, self: this.#deps.self };
+    const watched = { partitions: this.#partitions, replicasOf: this.#replicasOf, self: this.#deps.self };
     const moved = moveWatch(known, watched, canGoOn);
     const plan = moved && this.withList(moved.places.map(({ node }) => node));
     return plan && { plan, point: { ...known, ...moved, plan: plan.sum, map: plan.version } };
@@ -120,7 +120,7 @@ export class FollowedPlans {
     return Array.from({ length: layout.partitions }, (_, partition) => partition as PartitionId);
   }
 
-  readonly #homesOf = (partition: PartitionId): readonly NodeId[] => {
+  readonly #replicasOf = (partition: PartitionId): readonly NodeId[] => {
     const { layout } = this.#deps;
     const ownerClass = layout.ownerClassOf(this.bucket);
     return ownerClass === undefined ? [] : layout.placementFor(ownerClass).homes(partition);

@@ -58,19 +58,19 @@ export class FollowedShares {
   }
 
   /** `undefined`: there is no such bucket. */
-  of(keys: WatchedKeys, homes: readonly string[]): FollowedShare | undefined {
+  of(keys: WatchedKeys, replicas: readonly string[]): FollowedShare | undefined {
     const { version, ownerClassOf } = this.#layout;
     const ownerClass = ownerClassOf(bucketNameOf(keys.kind === 'key' ? keys.recordKey : keys.range.from));
     if (ownerClass === undefined) return undefined;
     const only = onlyPartitionOf(keys, this.#layout);
-    if (only !== undefined) return this.#shareOf(ownerClass, homes, [only]);
+    if (only !== undefined) return this.#shareOf(ownerClass, replicas, [only]);
     if (version !== this.#version || this.#known.size >= keptMax) this.#known.clear();
     this.#version = version;
-    const name = `${ownerClass} ${homes.join()}`;
+    const name = `${ownerClass} ${replicas.join()}`;
     let share = this.#known.get(name);
     if (share === undefined) {
       const owned = this.#layout.placementFor(ownerClass).ownedPartitions(this.#self);
-      share = this.#shareOf(ownerClass, homes, owned);
+      share = this.#shareOf(ownerClass, replicas, owned);
       this.#known.set(name, share);
     }
     return share;
@@ -81,8 +81,8 @@ export class FollowedShares {
     const placement = this.#layout.placementFor(ownerClass);
     const others = new Set<NodeId>();
     const partitions = among.filter((partition) => {
-      const homes: readonly string[] = placement.homes(partition);
-      return list.find((node) => homes.includes(node)) === this.#self;
+      const replicas: readonly string[] = placement.homes(partition);
+      return list.find((node) => replicas.includes(node)) === this.#self;
     });
     for (const partition of partitions)
       for (const node of placement.homes(partition)) if (node !== this.#self) others.add(node);

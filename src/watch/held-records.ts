@@ -3,7 +3,7 @@
 import type { PartitionId } from '../core/identity.ts';
 import { type RecordRange, rangeBehind } from '../core/scan/key-range.ts';
 import type { RangeEntry } from '../gen/kindred/peer/v1/peer.ts';
-import { type ChangesQuestion, pieceBytes, type ShowRecord } from './change-feed.ts';
+import { type ChangesQuery, pieceBytes, type ShowRecord } from './change-feed.ts';
 
 export interface HeldRecordsDependencies {
   /** The keys of a range that a partition holds on the disk, in ascending order. Rejects with EngineError. */
@@ -38,7 +38,7 @@ export class HeldRecords {
 
   /** Rejects with EngineError. */
   async list(
-    { keys, share }: ChangesQuestion,
+    { keys, share }: ChangesQuery,
     { partition: from, after }: ListPosition,
   ): Promise<RecordPage> {
     if (keys.kind === 'key') {

@@ -10,10 +10,10 @@
 
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
-import type { ComparedHome } from '../core/watch/compared-replicas.ts';
+import type { ComparedReplica } from '../core/watch/compared-replicas.ts';
 import { othersNeeded } from '../core/watch/followed-replicas.ts';
 import type { Env } from '../env/env.ts';
-import type { ChangeFeed, ChangesQuestion } from './change-feed.ts';
+import type { ChangeFeed, ChangesQuery } from './change-feed.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 
 export interface SettledChangesDependencies {
@@ -31,15 +31,15 @@ export interface SettledChangesDependencies {
     node: NodeId,
     ownerClass: number,
     keys: readonly Uint8Array[] | undefined,
-  ) => Promise<EqualHomes | undefined>;
+  ) => Promise<EqualReplicas | undefined>;
   /** Called when watches no longer wait for keys in these partitions. */
   readonly onLeftOut: (node: NodeId, partitions: ReadonlySet<PartitionId>) => void;
 }
 
 /** A comparison that ended well. */
-export interface EqualHomes {
-  /** See `ComparedHome`. */
-  readonly place: ComparedHome['place'];
+export interface EqualReplicas {
+  /** See `ComparedReplica`. */
+  readonly place: ComparedReplica['place'];
   /** Partitions with keys that cannot be repaired. */
   readonly left?: ReadonlySet<PartitionId> | undefined;
 }
@@ -67,14 +67,14 @@ export class SettledChanges {
    * Returns whether enough other homes hold it. Tries until `untilMs` on the monotonic clock. Gives up earlier if the log is gone, or
    * if the cluster map changes, because the bucket may then have other homes. Rejects with EngineError.
    */
-  async settle(question: ChangesQuestion, untilMs: number): Promise<boolean> {
+  async settle(query: ChangesQuery, untilMs: number): Promise<boolean> {
     const { env, feed, layout } = this.#deps;
     const { clock } = env;
     const { version } = layout;
-    const { keys, share, position } = question;
+    const { keys, share, position } = query;
     for (;;) {
       // The log does not have to reach back to the position, because the watch may have read on.
-      if (feed.logNamed(question.log) === undefined || layout.version !== version) return false;
+      if (feed.logNamed(query.log) === undefined || layout.version !== version) return false;
       if (keys.kind === 'key') {
         if (await this.#settleKey(keys.recordKey, share)) return true;
         if (clock.monotonicMs() >= untilMs) return false;
@@ -92,9 +92,9 @@ export class SettledChanges {
     const compared = feed.compared(ownerClass);
     const placement = layout.placementFor(ownerClass);
     return partitions.every((partition) => {
-      const homes = placement.homes(partition);
-      const holding = homes.filter((node) => compared.holds(node, position)).length;
-      return holding >= othersNeeded(homes.length, quorumOf(homes.length));
+      const replicas = placement.homes(partition);
+      const holding = replicas.filter((node) => compared.holds(node, position)).length;
+      return holding >= othersNeeded(replicas.length, quorumOf(replicas.length));
     });
   }
 
@@ -153,7 +153,7 @@ export class SettledChanges {
     if (layout.version === version && !this.#isSettled(share, heldTo)) await this.#pause(retryMs);
   }
 
-  #isEnough(ownerClass: number, node: NodeId, { left }: EqualHomes): boolean {
+  #isEnough(ownerClass: number, node: NodeId, { left }: EqualReplicas): boolean {
     const nowMs = this.#deps.env.clock.monotonicMs();
     const name = `${ownerClass} ${node}`;
     if (left === undefined) {

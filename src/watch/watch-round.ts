@@ -35,7 +35,7 @@ export interface RoundEnd {
 }
 
 /** A home, and the position in its log up to which the client knows it. */
-interface FollowedHome extends FollowedPlace {
+interface FollowedReplica extends FollowedPlace {
   log: number;
   position: number;
   readTo: number;
@@ -69,7 +69,7 @@ export class WatchRound {
   readonly #request: WatchRequest;
   readonly #watcher: Watcher;
   readonly #start: RoundStart;
-  readonly #homes: readonly FollowedHome[];
+  readonly #replicas: readonly FollowedReplica[];
   readonly #over = Promise.withResolvers<RoundEnd>();
   #plan: FollowedPlan;
   #others: readonly LogPlace[];
@@ -102,7 +102,7 @@ export class WatchRound {
     this.#ahead = point?.ahead ?? [];
     this.#isSynced = point?.isSynced === true;
     this.#toldAtMs = dependencies.env.clock.monotonicMs();
-    this.#homes = plan.list.map((node, at) => {
+    this.#replicas = plan.list.map((node, at) => {
       const place = point?.places[at] ?? { node, log: 0, position: 0, readTo: 0 };
       return { ...place, knownUntil: 0, others: [], isSettled: this.#isSynced };
     });
@@ -120,13 +120,13 @@ export class WatchRound {
 
   /** Where the watch continues after everything that the client was told. */
   get point(): ResumePoint {
-    this.#others = laterPlaces(this.#others, placesOfOthers(this.#homes, this.#plan.sharing));
+    this.#others = laterPlaces(this.#others, placesOfOthers(this.#replicas, this.#plan.sharing));
     this.#ahead = stillAhead(this.#ahead, this.#others);
     return {
       isSynced: this.#isSynced,
       plan: this.#plan.sum,
       map: this.#plan.version,
-      places: this.#homes.map(({ node, log, position, readTo }) => ({ node, log, position, readTo })),
+      places: this.#replicas.map(({ node, log, position, readTo }) => ({ node, log, position, readTo })),
       others: this.#others,
       ahead: this.#ahead,
     };
@@ -135,7 +135,7 @@ export class WatchRound {
   /** Resolves when a home has to be replaced. Rejects when nothing more can be sent to the client. */
   async run(): Promise<RoundEnd> {
     const { point, isGap } = this.#start;
-    if (point === undefined) await Promise.all(this.#homes.map((home) => this.#begin(home)));
+    if (point === undefined) await Promise.all(this.#replicas.map((replica) => this.#begin(replica)));
     if (this.#isOver) return await this.#over.promise;
     await this.#tell(() => this.#message({ isGap }));
     this.#hasBegun = true;
@@ -143,7 +143,7 @@ export class WatchRound {
     if (this.#isOver) return await this.#over.promise;
     this.#signs = this.#deps.env.timers.every(lookMs, () => this.#look());
     this.#look();
-    for (const home of this.#homes) this.#follow(home).catch((error: unknown) => this.#over.reject(error));
+    for (const replica of this.#replicas) this.#follow(replica).catch((error: unknown) => this.#over.reject(error));
     return await this.#over.promise;
   }
 
@@ -153,83 +153,83 @@ export class WatchRound {
     this.#over.resolve(why);
   }
 
-  async #begin(home: FollowedHome): Promise<void> {
-    const answer = await this.#ask(home, FollowChanges_Step.STEP_BEGIN);
-    if (answer === undefined) return;
-    const { log, position } = answer;
-    Object.assign(home, { log, position, readTo: position });
+  async #begin(replica: FollowedReplica): Promise<void> {
+    const response = await this.#ask(replica, FollowChanges_Step.STEP_BEGIN);
+    if (response === undefined) return;
+    const { log, position } = response;
+    Object.assign(replica, { log, position, readTo: position });
   }
 
-  async #follow(home: FollowedHome): Promise<void> {
-    if (!home.isSettled && this.#request.isCurrentWanted) {
-      await this.#settle(home, true);
-      await this.#list(home);
-      await this.#settled(home);
-    } else if (!home.isSettled) {
-      const settled = this.#settle(home, false).then(() => this.#settled(home));
+  async #follow(replica: FollowedReplica): Promise<void> {
+    if (!replica.isSettled && this.#request.isCurrentWanted) {
+      await this.#settle(replica, true);
+      await this.#list(replica);
+      await this.#settled(replica);
+    } else if (!replica.isSettled) {
+      const settled = this.#settle(replica, false).then(() => this.#settled(replica));
       settled.catch((error: unknown) => this.#over.reject(error));
     }
     // The first answers come soon, so that the client gets a token that says at which other homes the watch could continue.
     let withinMs = 0;
-    while (await this.#readOn(home, withinMs)) withinMs = Math.min(waitMs, 2 * withinMs + waitMsFirst);
+    while (await this.#readOn(replica, withinMs)) withinMs = Math.min(waitMs, 2 * withinMs + waitMsFirst);
   }
 
   /** Sends what has changed next. False: the round has ended. */
-  async #readOn(home: FollowedHome, withinMs: number): Promise<boolean> {
-    const answer = await this.#ask(home, FollowChanges_Step.STEP_READ, { waitMs: withinMs });
-    if (answer === undefined) return false;
-    const { entries, position, knownUntil, others, end: readTo } = answer;
+  async #readOn(replica: FollowedReplica, withinMs: number): Promise<boolean> {
+    const response = await this.#ask(replica, FollowChanges_Step.STEP_READ, { waitMs: withinMs });
+    if (response === undefined) return false;
+    const { entries, position, knownUntil, others, end: readTo } = response;
     const move = (): void => {
-      Object.assign(home, { position, knownUntil, others, readTo: Math.max(home.readTo, position) });
+      Object.assign(replica, { position, knownUntil, others, readTo: Math.max(replica.readTo, position) });
     };
     if (entries.length === 0) move();
     else
       await this.#tell(() => {
         move();
-        home.readTo = readTo;
+        replica.readTo = readTo;
         return this.#message({ entries });
       });
     return !this.#isOver;
   }
 
   /** Sends the changes up to `end`. Otherwise the log could drop them before a long listing is done. */
-  async #catchUp(home: FollowedHome, end: number): Promise<void> {
-    if (end - home.position < changesBehindMax) return;
-    while (home.position < end && (await this.#readOn(home, 0)));
+  async #catchUp(replica: FollowedReplica, end: number): Promise<void> {
+    if (end - replica.position < changesBehindMax) return;
+    while (replica.position < end && (await this.#readOn(replica, 0)));
   }
 
   /**
    * Waits until other homes hold what this home holds. `isAlone`: nobody else sends the changes that happen meanwhile, so this
    * method does.
    */
-  async #settle(home: FollowedHome, isAlone: boolean): Promise<void> {
-    const start = { ...home };
+  async #settle(replica: FollowedReplica, isAlone: boolean): Promise<void> {
+    const start = { ...replica };
     while (!this.#isOver) {
-      const answer = await this.#ask(start, FollowChanges_Step.STEP_SETTLE);
-      if (answer === undefined) return;
-      if (isAlone) await this.#catchUp(home, answer.end);
-      if (answer.done) return;
+      const response = await this.#ask(start, FollowChanges_Step.STEP_SETTLE);
+      if (response === undefined) return;
+      if (isAlone) await this.#catchUp(replica, response.end);
+      if (response.done) return;
     }
   }
 
-  async #list(home: FollowedHome): Promise<void> {
+  async #list(replica: FollowedReplica): Promise<void> {
     let next = { partition: 0, after: nothing as Uint8Array };
     while (!this.#isOver) {
-      const answer = await this.#ask(home, FollowChanges_Step.STEP_LIST, next);
-      if (answer === undefined) return;
-      const { entries, done, partition, after, end } = answer;
-      home.readTo = end;
+      const response = await this.#ask(replica, FollowChanges_Step.STEP_LIST, next);
+      if (response === undefined) return;
+      const { entries, done, partition, after, end } = response;
+      replica.readTo = end;
       if (entries.length > 0) await this.#tell(() => this.#message({ entries, isListed: true }));
       if (done) return;
-      await this.#catchUp(home, end);
+      await this.#catchUp(replica, end);
       next = { partition, after };
     }
   }
 
-  async #settled(home: FollowedHome): Promise<void> {
+  async #settled(replica: FollowedReplica): Promise<void> {
     if (this.#isOver) return;
-    home.isSettled = true;
-    if (!this.#homes.every(({ isSettled }) => isSettled)) return;
+    replica.isSettled = true;
+    if (!this.#replicas.every(({ isSettled }) => isSettled)) return;
     await this.#tell(() => {
       this.#isSynced = true;
       return this.#message({ isSynced: true });
@@ -252,17 +252,17 @@ export class WatchRound {
       }
       if (plan !== this.#plan) {
         this.#others = [];
-        for (const home of this.#homes) home.others = [];
+        for (const replica of this.#replicas) replica.others = [];
       }
       this.#plan = plan;
-      const answer = await ask(node, { ...this.#question(step), log, position, ...details });
-      if (answer.kind === 'answer') {
-        const { value } = answer;
+      const response = await ask(node, { ...this.#query(step), log, position, ...details });
+      if (response.kind === 'answer') {
+        const { value } = response;
         if (value.lost) this.end({ lost: { node, log, position } });
         else if (this.#isOver) return undefined;
         // Under another map the homes share other partitions, about which this answer says nothing.
         else return plans.renewed(plan) === plan ? value : { ...value, others: [] };
-      } else if (answer.kind === 'unable') this.end({ unable: node });
+      } else if (response.kind === 'unable') this.end({ unable: node });
       else {
         const nowMs = env.clock.monotonicMs();
         if (isUp(node)) reachedMs = nowMs;
@@ -273,11 +273,11 @@ export class WatchRound {
     return undefined;
   }
 
-  #question(step: FollowChanges_Step): FollowChanges {
+  #query(step: FollowChanges_Step): FollowChanges {
     const { keys } = this.#request;
     const range = keys.kind === 'key' ? { from: keys.recordKey, to: nothing } : keys.range;
-    const homes = [...this.#plan.list];
-    return { step, ...range, homes, log: 0, position: 0, waitMs, partition: 0, after: nothing };
+    const replicas = [...this.#plan.list];
+    return { step, ...range, homes: replicas, log: 0, position: 0, waitMs, partition: 0, after: nothing };
   }
 
   #message(what: Partial<Pick<WatchMessage, 'entries' | 'isListed' | 'isGap' | 'isSynced'>>): WatchMessage {
@@ -289,7 +289,7 @@ export class WatchRound {
       isSynced: false,
       ...what,
       isReplayed: point.ahead.length > 0,
-      knownUntil: point.isSynced ? Math.min(...this.#homes.map(({ knownUntil }) => knownUntil)) : 0,
+      knownUntil: point.isSynced ? Math.min(...this.#replicas.map(({ knownUntil }) => knownUntil)) : 0,
       point,
     };
   }
@@ -320,7 +320,7 @@ export class WatchRound {
       this.#keptAtMs = nowMs;
       const others = [...this.#plan.sharing.keys()].filter((node) => !this.#plan.list.includes(node));
       // A node that does not get this question is asked again later. Until then it cannot take over.
-      for (const node of others) void ask(node, this.#question(FollowChanges_Step.STEP_BEGIN));
+      for (const node of others) void ask(node, this.#query(FollowChanges_Step.STEP_BEGIN));
     }
     // A client that has not yet taken earlier messages needs no empty one.
     if (nowMs - this.#toldAtMs < silentMsMax || this.#waiting > 0) return;

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
-import { type HomesScript, passUntil, scriptedHomes } from '../../test/support/fakes/scripted-replicas.ts';
+import { type ReplicasScript, passUntil, scriptedReplicas } from '../../test/support/fakes/scripted-replicas.ts';
 import { allKeys, recordRangeOf } from '../core/scan/key-range.ts';
 import type { ResumePoint } from '../core/watch/resume-point.ts';
 import { FollowChanges_Step as Step } from '../gen/kindred/peer/v1/peer.ts';
@@ -12,7 +12,7 @@ const entry = (name: string) => ({ key: bytes(`b\0${name}`), record: bytes(name)
 
 /** A client that watches a bucket. `take`: resolves when it has taken a message. */
 function watching(
-  script: HomesScript,
+  script: ReplicasScript,
   isCurrentWanted: boolean,
   take: (message: WatchMessage) => Promise<void> = async () => undefined,
   resume?: ResumePoint,
@@ -32,7 +32,7 @@ function watching(
     },
   };
   const keys = { kind: 'range', range: recordRangeOf('b', allKeys) } as const;
-  const run = runWatch(scriptedHomes(env, script), { keys, isCurrentWanted, resume }, watcher);
+  const run = runWatch(scriptedReplicas(env, script), { keys, isCurrentWanted, resume }, watcher);
   const leave = async (): Promise<void> => {
     isGone = true;
     gone.resolve();
@@ -42,11 +42,11 @@ function watching(
 }
 
 /** Partition 1 is followed at n2 until that loses its log. */
-function losingHome() {
+function losingReplica() {
   let isLost = false;
-  const script: HomesScript = {
+  const script: ReplicasScript = {
     homes: [['n1'], ['n2', 'n3']],
-    answer: (node, { step, position }) => {
+    response: (node, { step, position }) => {
       if (node === 'n2' && isLost) return { lost: true };
       if (step !== Step.STEP_READ || node === 'n3') return undefined;
       if (node === 'n2') return { others: [{ node: 'n3', log: 1, position: 0 }] };
@@ -60,7 +60,7 @@ function losingHome() {
 }
 
 test('a watch that moves to another home first has the client take the message that is under way', async () => {
-  const { script, lose } = losingHome();
+  const { script, lose } = losingReplica();
   const slow = Promise.withResolvers<void>();
   const { env, told, leave } = watching(script, false, async ({ entries }) => {
     if (entries.length > 0) await slow.promise;
@@ -79,7 +79,7 @@ test('a watch that moves to another home first has the client take the message t
 });
 
 test('a watch that goes on finds a followed home without its log, and goes on at another one without a gap', async () => {
-  const { script, lose } = losingHome();
+  const { script, lose } = losingReplica();
   const before = watching(script, false);
   await passUntil(before.env, () =>
     before.told.some(({ point }) => point.isSynced && point.others.length > 0),
@@ -95,7 +95,7 @@ test('a watch that goes on finds a followed home without its log, and goes on at
 test('a watch whose client leaves with the first message leaves nothing running', async () => {
   const left = Promise.withResolvers<void>();
   const { env, run, leave } = watching(
-    { homes: [['n1', 'n2']], answer: () => undefined },
+    { homes: [['n1', 'n2']], response: () => undefined },
     false,
     async () => {
       void leave().then(left.resolve);
@@ -109,7 +109,7 @@ test('a watch whose client leaves with the first message leaves nothing running'
 });
 
 test('a watch ends when the client cannot be told a message, also if a home was lost meanwhile', async () => {
-  const { script, lose } = losingHome();
+  const { script, lose } = losingReplica();
   const slow = Promise.withResolvers<void>();
   const { env, told, run } = watching(script, false, async ({ entries }) => {
     if (entries.length > 0) await slow.promise;
@@ -127,7 +127,7 @@ test('what exists is told to its end, although the log drops changes before that
   const { env, told, leave } = watching(
     {
       homes: [['n1']],
-      answer: (_, { step, position, partition }) => {
+      response: (_, { step, position, partition }) => {
         // Between two questions there are 400 changes, and the log has room for 1,000.
         end += 400;
         if (step === Step.STEP_BEGIN) return { position: end, end };

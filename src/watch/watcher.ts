@@ -35,7 +35,7 @@ export interface Watcher {
 }
 
 /** What a home has answered. */
-export type HomeAnswer =
+export type ReplicaResponse =
   | { readonly kind: 'answer'; readonly value: FollowedChanges }
   /** There was no usable answer. The home may be asked again. */
   | { readonly kind: 'unanswered' }
@@ -49,7 +49,7 @@ export interface WatchDependencies {
   readonly crc32: Crc32;
   readonly isUp: (node: NodeId) => boolean;
   /** Asks a home, which may be this node. Never rejects. */
-  readonly ask: (node: NodeId, question: FollowChanges) => Promise<HomeAnswer>;
+  readonly ask: (node: NodeId, query: FollowChanges) => Promise<ReplicaResponse>;
   /** Called for each gap. */
   readonly onGap: () => void;
 }

@@ -60,8 +60,8 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
     expect(read.filter((outcome) => outcome.wrong > 0)).toEqual([]);
     expect(read.filter((outcome) => outcome.older > 0 && !outcome.tailDropped)).toEqual([]);
     expect(read.filter((one) => one.refused && one.refused.code !== 'damaged')).toEqual([]);
-    for (const { refused } of read)
-      if (refused) expect(refused.message).toMatch(/is damaged: .+Empty the data directory/s);
+    for (const { refused: rejected } of read)
+      if (rejected) expect(rejected.message).toMatch(/is damaged: .+Empty the data directory/s);
     // The test would prove nothing if the flips had missed everything that matters.
     expect(read.filter((one) => one.refused || one.tailDropped || one.damaged > 0).length).toBeGreaterThan(
       flips.length / 20,

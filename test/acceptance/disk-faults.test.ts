@@ -102,7 +102,7 @@ function expectFailStop(
   // Everything that was acknowledged was so before the failure; then the 50 later writes and reads were refused.
   expect(reports.slice(acknowledged.length)).toEqual([
     { kind: 'failed', code, message: expect.stringContaining(advice) },
-    { kind: 'after', acknowledged: 0, refusedWithTheSame: 50, reads: 0 },
+    { kind: 'after', acknowledged: 0, rejectedWithTheSame: 50, reads: 0 },
   ]);
   expect(reports.slice(0, acknowledged.length).every((report) => report.kind === 'acknowledged')).toBe(true);
   expect(exitCode).toBe(74);

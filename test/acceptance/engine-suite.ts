@@ -295,22 +295,22 @@ export function engineSuite(
         fc.asyncProperty(fc.array(step, { maxLength: 25 }), async (steps) => {
           const folder = await mkdtemp(join(tmpdir(), 'kindred-engine-'));
           let subject = await openEngine({ kind, path: folder });
-          const twin = new SortedTwin();
+          const duplicate = new SortedDuplicate();
           try {
             for (const one of steps) {
               if (one.kind === 'write') {
-                twin.apply(one.operations);
+                duplicate.apply(one.operations);
                 await subject.write(one.operations, { sync: one.sync });
               } else if (one.kind === 'get') {
-                expect(plain(subject.get(one.key))).toEqual(plain(twin.get(one.key)));
+                expect(plain(subject.get(one.key))).toEqual(plain(duplicate.get(one.key)));
               } else if (one.kind === 'range') {
-                expect(await collect(subject.entries(one.range))).toEqual(twin.entries(one.range));
+                expect(await collect(subject.entries(one.range))).toEqual(duplicate.entries(one.range));
               } else if (options.persistent) {
                 await subject.close();
                 subject = await openEngine({ kind, path: folder });
               }
             }
-            expect(await collect(subject.entries(all))).toEqual(twin.entries(all));
+            expect(await collect(subject.entries(all))).toEqual(duplicate.entries(all));
           } finally {
             await subject.close();
             await rm(folder, { recursive: true, force: true });
@@ -369,7 +369,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 );
 
 /** The dumb twin: a list that is sorted when it is looked at. */
-class SortedTwin {
+class SortedDuplicate {
   #entries: [Uint8Array, Uint8Array][] = [];
 
   apply(operations: readonly EngineOperation[]): void {

@@ -16,7 +16,7 @@ export type WriterReport =
   | {
       readonly kind: 'after';
       readonly acknowledged: number;
-      readonly refusedWithTheSame: number;
+      readonly rejectedWithTheSame: number;
       readonly reads: number;
     };
 
@@ -39,12 +39,12 @@ async function main(kind: EngineKind, path: string): Promise<void> {
   const error = store.failure as EngineError;
   report({ kind: 'failed', code: error.code, message: error.message });
 
-  const after = { acknowledged: 0, refusedWithTheSame: 0, reads: 0 };
+  const after = { acknowledged: 0, rejectedWithTheSame: 0, reads: 0 };
   for (let number = next; number < next + 50; number++) {
     await store.write(writerPartition, keyOf(number), recordOf(number), { sync: number % 2 === 0 }).then(
       () => after.acknowledged++,
       (reason: unknown) => {
-        if (reason === error) after.refusedWithTheSame++;
+        if (reason === error) after.rejectedWithTheSame++;
       },
     );
     try {

@@ -4,15 +4,15 @@
  */
 
 import { frameStreams } from './network/frame-streams.ts';
-import { greetings } from './network/handshakes.ts';
+import { handshakes } from './network/handshakes.ts';
 import { type NetworkHarness, networkBed } from './network/network-bed.ts';
 import { peerLinks } from './network/peer-links.ts';
-import { refusedCalls } from './network/rejected-calls.ts';
+import { rejectedCalls } from './network/rejected-calls.ts';
 
 export function networkSuite(name: string, open: () => Promise<NetworkHarness>): void {
   const bed = networkBed(open);
   frameStreams(name, bed);
   peerLinks(name, bed);
-  greetings(name, bed);
-  refusedCalls(name, bed);
+  handshakes(name, bed);
+  rejectedCalls(name, bed);
 }

@@ -67,14 +67,14 @@ export function persistenceSuite(kind: EngineKind, openEngine: OpenEngine): void
       child?.once('message', () => resolve());
       child?.once('exit', () => reject(new Error('the process ended by itself')));
     });
-    const refusal = await openEngine({ kind, path }).then(
+    const rejection = await openEngine({ kind, path }).then(
       () => undefined,
       (error: unknown) => error,
     );
-    expect(refusal).toBeInstanceOf(EngineError);
-    expect(refusal).toMatchObject({ code: 'locked' });
-    expect(String(refusal)).toContain(path);
-    expect(String(refusal)).toContain(`process ${child.pid}`);
+    expect(rejection).toBeInstanceOf(EngineError);
+    expect(rejection).toMatchObject({ code: 'locked' });
+    expect(String(rejection)).toContain(path);
+    expect(String(rejection)).toContain(`process ${child.pid}`);
     await kill(child);
     const engine = await openEngine({ kind, path });
     expect(engine.get(bytes('a'))).toBeUndefined();

@@ -37,7 +37,7 @@ export interface Findings {
 }
 
 /** With all that is known of the keys in question. */
-export interface Judgement extends Findings {
+export interface Assessment extends Findings {
   readonly evidence: readonly KeyHistory[];
 }
 
@@ -173,7 +173,7 @@ export class ChaosLoad {
    * Waits until hints are delivered, reads every key at ALL through every node, and has the checkers judge. The load has
    * stopped, and nothing is broken.
    */
-  async judge(): Promise<Judgement> {
+  async check(): Promise<Assessment> {
     const other: string[] = [];
     const healedMs = this.#nowMs();
     const restless = resourcesAtRest(await this.#nodesAtRest());
@@ -252,7 +252,7 @@ export class ChaosLoad {
     return await Promise.all(
       this.#nodes.map(async ({ id, diagnostics }) => {
         const { gauges } = await diagnostics.getNodeStatus({}, { signal: AbortSignal.timeout(2_000) });
-        return { node: id, gauges: withoutTheQuestion(gauges) };
+        return { node: id, gauges: withoutTheQuery(gauges) };
       }),
     );
   }
@@ -288,13 +288,13 @@ export class ChaosLoad {
       const through = this.#nodes[(index + attempt) % this.#nodes.length] as RealNode;
       try {
         const replicas = await storedReplicas(through, { bucket, key });
-        const homes = replicas.map(({ node }) => node);
+        const primaries = replicas.map(({ node }) => node);
         const conflictPolicy = conflictPolicyOf(bucket);
         // Any of the others may have owned the key before.
-        const formerHomes = this.#membersChange
-          ? [...this.#members].filter((id) => !homes.includes(id))
+        const formerReplicas = this.#membersChange
+          ? [...this.#members].filter((id) => !primaries.includes(id))
           : undefined;
-        return { bucket, key, conflictPolicy, homes, formerHomes, attempts, witnessed: [], replicas };
+        return { bucket, key, conflictPolicy, homes: primaries, formerReplicas, attempts, witnessed: [], replicas };
       } catch (error) {
         failure = error;
       }
@@ -304,7 +304,7 @@ export class ChaosLoad {
 }
 
 /** The request that asks for the gauges is under way itself. */
-function withoutTheQuestion(gauges: Readonly<Record<string, number>>): Readonly<Record<string, number>> {
+function withoutTheQuery(gauges: Readonly<Record<string, number>>): Readonly<Record<string, number>> {
   return gauges['requests_in_flight'] === 1
     ? { ...gauges, requests_in_flight: 0, request_bytes_in_flight: 0 }
     : gauges;

@@ -109,7 +109,7 @@ export async function runChaos(directory: RunDirectory, options: ChaosRunOptions
     await load.stop();
   }
   say('final reads at ALL through every node');
-  const { evidence, ...findings } = await load.judge();
+  const { evidence, ...findings } = await load.check();
   const all = { ...findings, other: [...findings.other, ...wrong] };
   const result = {
     ...load.counts,

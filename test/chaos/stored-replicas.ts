@@ -16,15 +16,15 @@ export async function storedReplicas(through: RealNode, name: KeyName): Promise<
     { signal: AbortSignal.timeout(timeoutMs) },
   );
   return replicas
-    .filter(({ home }) => home)
-    .map(({ nodeId, versions, contextText, damaged, error }): ReplicaState => {
+    .filter(({ home: replica }) => replica)
+    .map(({ nodeId, versions, contextText, damaged: corrupt, error }): ReplicaState => {
       if (error !== undefined) throw new Error(`${nodeId} does not say what it holds: ${error.message}`);
       const bytes = versions.map((version) => Buffer.from(Version.encode(version).finish()));
       // Not the bytes on the disk, which no API shows, but all that they say.
       const record = Buffer.concat([Buffer.from(contextText), ...bytes]).toString('hex');
       return {
         node: nodeId,
-        record: damaged ? 'damaged' : contextText === '' ? undefined : record,
+        record: corrupt ? 'damaged' : contextText === '' ? undefined : record,
         // A value that merges by itself is of no single write. It is in the record.
         versions: versions.filter(({ dot }) => dot !== undefined).map(seenVersion),
         clock: clockOf(contextText),

@@ -30,7 +30,7 @@
 import { attemptText, violationOf } from './attempt-text.ts';
 import { ClockFloor, counterIn, coversParts, partsOf } from './clock-floor.ts';
 import { collectedDots, withCollected } from './collected.ts';
-import { answersOf, copiesLeft, copiesOf, lossesOfHomes } from './copies-left.ts';
+import { responsesOf, copiesLeft, copiesOf, lossesOfReplicas } from './copies-left.ts';
 import type {
   ClockEntries,
   DotName,
@@ -57,12 +57,12 @@ export function acknowledgedNotLost(key: KeyHistory, run: RunHistory): readonly 
   checkContexts(key, known, violations);
   if (known.doneWrites.length === 0) return violations;
 
-  const losses = lossesOfHomes(key, run);
-  const homes = key.homes.length;
+  const losses = lossesOfReplicas(key, run);
+  const replicas = key.homes.length;
   const left = (write: DoneWrite): number => {
     const { acked, hinted, coordinator } = write.outcome;
     const { invokedMs } = write;
-    const stored = acked > 0 ? copiesLeft(losses, homes, copiesOf(key, write), invokedMs, run.endedMs) : 0;
+    const stored = acked > 0 ? copiesLeft(losses, replicas, copiesOf(key, write), invokedMs, run.endedMs) : 0;
     if (hinted === 0) return stored;
     const lostDisks = new Set(
       run.memoryLosses
@@ -98,9 +98,9 @@ export function acknowledgedNotLost(key: KeyHistory, run: RunHistory): readonly 
   for (const read of known.doneReads) {
     if (!read.final) continue;
     const state = stateOfRead(key, run, known, read);
-    const answers = answersOf(read.level, homes);
+    const responses = responsesOf(read.level, replicas);
     for (const write of promised) {
-      if (write.returnedMs > read.invokedMs || left(write) + answers <= homes) continue;
+      if (write.returnedMs > read.invokedMs || left(write) + responses <= replicas) continue;
       const loss = state.lossOf(write);
       if (loss === undefined) continue;
       const message = `${attemptText(write)} was acknowledged by ${ackText(write)}, and ${attemptText(read)} ${loss}`;
@@ -178,7 +178,7 @@ class FinalState {
       if (version === undefined) continue;
       if (version.write !== undefined && !this.#alive.has(version.write)) {
         this.#alive.add(version.write);
-        for (const twin of byWrite.get(version.write) ?? []) enter(twin.dot);
+        for (const duplicate of byWrite.get(version.write) ?? []) enter(duplicate.dot);
       }
       this.#superseded.raise(version.clock, true);
       for (const single of [...version.dots, ...version.met]) {

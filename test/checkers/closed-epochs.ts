@@ -41,7 +41,7 @@ export function readBefore(
   if (context === undefined || closed.length === 0) return [];
   const isClosed = (dot: DotName): boolean => coversParts(closed, partsOf(dot));
   const text = contextText(context);
-  const answer = key.attempts.findLast(
+  const response = key.attempts.findLast(
     (earlier) =>
       earlier.id < id &&
       earlier.client === client &&
@@ -50,12 +50,12 @@ export function readBefore(
   );
   const known = [...versions()];
   const hidden = known.filter(({ mayBeHidden }) => mayBeHidden).map(({ dot }) => dot);
-  if (answer?.outcome.kind !== 'done') {
+  if (response?.outcome.kind !== 'done') {
     // It came with an error, or from elsewhere: it is believed.
     return known.map(({ dot }) => dot).filter(isClosed);
   }
-  if (answer.kind === 'write') return answer.outcome.dot === undefined ? [] : [answer.outcome.dot];
-  const shown = answer.outcome.versions.map(({ dot }) => dot);
+  if (response.kind === 'write') return response.outcome.dot === undefined ? [] : [response.outcome.dot];
+  const shown = response.outcome.versions.map(({ dot }) => dot);
   return [...new Set([...shown, ...hidden.filter((dot) => seenCovers(context, dot))])].filter(isClosed);
 }
 

@@ -5,7 +5,7 @@
  * Each home that lost memory can have had at most one copy, so at least `acked - homes that lost` are left. A copy that was
  * fsynced survives a loss of power, so `synced - homes that lost what was fsynced` is another lower bound, and the better of
  * the two counts. Records that rotted count as lost, but for one case: rot is noticed, and a replica takes nothing
- * less for a damaged record than the merge of so many others that every quorum is among them (`restoreAnswersOf` in
+ * less for a damaged record than the merge of so many others that every quorum is among them (`restoreResponsesOf` in
  * src/core/coordinator). So what a quorum of two or more acknowledged comes back, if nothing else was lost.
  */
 
@@ -23,7 +23,7 @@ export function quorumOf(n: number): number {
 }
 
 /** Replicas that the level needs of n. ANY counts as one: what a hint promises is another matter. */
-export function answersOf(level: HistoryLevel, n: number): number {
+export function responsesOf(level: HistoryLevel, n: number): number {
   switch (level) {
     case 'any':
     case 'one':
@@ -49,38 +49,38 @@ export function levelOfAnyNumber(level: HistoryLevel): HistoryLevel {
  * only the level says how many of each. A hint may have stood in for any of them.
  */
 export function copiesOf(
-  { homes, formerHomes = [], homesLeast }: Pick<KeyHistory, 'homes' | 'formerHomes' | 'homesLeast'>,
+  { homes: replicas, formerReplicas = [], replicasLeast }: Pick<KeyHistory, 'homes' | 'formerReplicas' | 'replicasLeast'>,
   {
     level,
     outcome: { acked, synced, hinted },
   }: { readonly level: HistoryLevel; readonly outcome: Copies & { readonly hinted: number } },
 ): Copies {
-  if (formerHomes.length === 0) return { acked, synced };
-  const counted = homesLeast === undefined ? level : levelOfAnyNumber(level);
-  const certain = Math.max(0, answersOf(counted, homes.length) - hinted);
+  if (formerReplicas.length === 0) return { acked, synced };
+  const counted = replicasLeast === undefined ? level : levelOfAnyNumber(level);
+  const certain = Math.max(0, responsesOf(counted, replicas.length) - hinted);
   return { acked: Math.min(acked, certain), synced: Math.min(synced, certain) };
 }
 
 /** The losses of this key on its homes, in order of time. */
-export function lossesOfHomes(
-  key: Pick<KeyHistory, 'bucket' | 'key' | 'homes' | 'formerHomes'>,
+export function lossesOfReplicas(
+  key: Pick<KeyHistory, 'bucket' | 'key' | 'homes' | 'formerReplicas'>,
   run: Pick<RunHistory, 'memoryLosses'>,
 ): readonly MemoryLoss[] {
   if (run.memoryLosses.length === 0) return run.memoryLosses;
   const name = `${key.bucket}/${key.key}`;
   return run.memoryLosses
-    .filter(({ node, keys }) => isHome(key, node) && (keys?.has(name) ?? true))
+    .filter(({ node, keys }) => isReplica(key, node) && (keys?.has(name) ?? true))
     .sort((a, b) => a.atMs - b.atMs);
 }
 
-function isHome({ homes, formerHomes }: Pick<KeyHistory, 'homes' | 'formerHomes'>, node: string): boolean {
-  return homes.includes(node) || formerHomes?.includes(node) === true;
+function isReplica({ homes: replicas, formerReplicas }: Pick<KeyHistory, 'homes' | 'formerReplicas'>, node: string): boolean {
+  return replicas.includes(node) || formerReplicas?.includes(node) === true;
 }
 
 /** Homes that hold for certain, at `untilMs`, what `copies` of them acknowledged after `fromMs`. 0: nothing is promised. */
 export function copiesLeft(
   losses: readonly MemoryLoss[],
-  homes: number,
+  replicas: number,
   copies: Copies,
   fromMs: number,
   untilMs: number,
@@ -95,6 +95,6 @@ export function copiesLeft(
     if (what !== 'unsynced') lostSynced.add(node);
     if (what !== 'records') onlyRot = false;
   }
-  if (onlyRot && homes >= 2 && copies.acked >= quorumOf(homes)) return copies.acked;
+  if (onlyRot && replicas >= 2 && copies.acked >= quorumOf(replicas)) return copies.acked;
   return Math.max(0, copies.acked - lost.size, copies.synced - lostSynced.size);
 }

@@ -151,10 +151,10 @@ test('a success is what its level and durability need', () => {
 });
 
 test('a read answers after as many as its level needs', () => {
-  const answer = { versions: [], context: seen(''), agreed: 1, repaired: false, coordinator: 'n1' };
-  expect(read({ kind: 'done', ...answer, answered: 2 })).toEqual([]);
-  expect(read({ kind: 'done', ...answer, answered: 1 })).toEqual([
+  const response = { versions: [], context: seen(''), agreed: 1, repaired: false, coordinator: 'n1' };
+  expect(read({ kind: 'done', ...response, answered: 2 })).toEqual([]);
+  expect(read({ kind: 'done', ...response, answered: 1 })).toEqual([
     expect.stringContaining('its level needs 2'),
   ]);
-  expect(read({ kind: 'done', ...answer, answered: 4 })).toHaveLength(1);
+  expect(read({ kind: 'done', ...response, answered: 4 })).toHaveLength(1);
 });

@@ -18,7 +18,7 @@
  */
 
 import { attemptText, violationOf } from './attempt-text.ts';
-import { answersOf } from './copies-left.ts';
+import { responsesOf } from './copies-left.ts';
 import type { Attempt, KeyHistory, ReadAttempt, Violation, WriteAttempt } from './history.ts';
 import type { DoneRead, DoneWrite } from './known-versions.ts';
 
@@ -209,7 +209,7 @@ function writeReportProblem(
 ): string | undefined {
   const { acked, synced, hinted, replayed } = outcome;
   if (action === 'touch' && (replayed || outcome.dot === undefined)) return undefined;
-  const homes = key.homesLeast ?? key.homes.length;
+  const replicas = key.replicasLeast ?? key.homes.length;
   const owners = ownersMax(key);
   if (acked > owners || synced > acked)
     return `reported ${acked} acknowledgements, ${synced} of them fsynced, of ${owners} replicas`;
@@ -218,7 +218,7 @@ function writeReportProblem(
   if (level === 'any' && hinted > 0) return undefined;
   if (acked + hinted > owners)
     return `reported ${acked} acknowledgements and ${hinted} hints, each for another of ${owners} replicas`;
-  const needed = answersOf(level, homes);
+  const needed = responsesOf(level, replicas);
   if (acked + hinted < needed)
     return `done with ${acked} acknowledgements and ${hinted} hints, and its level needs ${needed}`;
   const mustSync = durability === 'sync-quorum' ? needed : durability === 'sync-one' ? 1 : 0;
@@ -228,16 +228,16 @@ function writeReportProblem(
 }
 
 function readReportProblem(key: KeyHistory, { outcome, level }: DoneRead): string | undefined {
-  const { answered, agreed } = outcome;
-  const homes = key.homesLeast ?? key.homes.length;
+  const { answered: responded, agreed } = outcome;
+  const replicas = key.replicasLeast ?? key.homes.length;
   const owners = ownersMax(key);
-  if (answered > owners || agreed > answered)
-    return `reported ${answered} answers, ${agreed} of them agreeing, of ${owners} replicas`;
-  const needed = answersOf(level, homes);
-  return answered < needed ? `answered after ${answered} replicas, and its level needs ${needed}` : undefined;
+  if (responded > owners || agreed > responded)
+    return `reported ${responded} answers, ${agreed} of them agreeing, of ${owners} replicas`;
+  const needed = responsesOf(level, replicas);
+  return responded < needed ? `answered after ${responded} replicas, and its level needs ${needed}` : undefined;
 }
 
 /** While owners change, the present and the next ones are asked. */
-function ownersMax({ homes, formerHomes = [] }: KeyHistory): number {
-  return homes.length + formerHomes.length;
+function ownersMax({ homes: replicas, formerReplicas = [] }: KeyHistory): number {
+  return replicas.length + formerReplicas.length;
 }

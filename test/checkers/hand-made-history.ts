@@ -152,8 +152,8 @@ export class HandMadeHistory {
       versions: versions.map(version),
       clock: clock(clockText),
     };
-    for (const home of node === undefined ? this.homes : [node])
-      this.#replicas.push({ node: home, ...state });
+    for (const replica of node === undefined ? this.homes : [node])
+      this.#replicas.push({ node: replica, ...state });
     return this;
   }
 

@@ -190,9 +190,9 @@ export interface KeyHistory {
   /** The nodes that keep it, in order of preference. */
   readonly homes: readonly string[];
   /** Others that kept it at some time, or were to, because the members have changed. Absent: none. */
-  readonly formerHomes?: readonly string[] | undefined;
+  readonly formerReplicas?: readonly string[] | undefined;
   /** The fewest homes that it had at any time. Absent: always as many. */
-  readonly homesLeast?: number | undefined;
+  readonly replicasLeast?: number | undefined;
   /** In the order of their ids. */
   readonly attempts: readonly Attempt[];
   /** Every version ever stored by a replica, several under one dot if that happened. Empty without an observer. */

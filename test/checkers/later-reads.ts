@@ -7,7 +7,7 @@
  */
 
 import { ClockFloor } from './clock-floor.ts';
-import { answersOf, type Copies, copiesLeft, lossesOfHomes } from './copies-left.ts';
+import { responsesOf, type Copies, copiesLeft, lossesOfReplicas } from './copies-left.ts';
 import type { Attempt, ClockEntries, DotName, KeyHistory, RunHistory } from './history.ts';
 import { type DoneRead, knownVersions } from './known-versions.ts';
 
@@ -29,15 +29,15 @@ interface Group {
  * Calls `judge` for each answered read with the join of the sources that it certainly met: once for each group of sources
  * with as many copies and the same losses behind them. Linear in attempts, but for the losses.
  */
-export function judgeLaterReads(
+export function checkLaterReads(
   key: KeyHistory,
   run: RunHistory,
   sources: readonly Source[],
-  judge: (read: DoneRead, floor: ClockFloor<Attempt>) => void,
+  check: (read: DoneRead, floor: ClockFloor<Attempt>) => void,
 ): void {
   if (sources.length === 0) return;
-  const homes = key.homes.length;
-  const losses = lossesOfHomes(key, run);
+  const replicas = key.homes.length;
+  const losses = lossesOfReplicas(key, run);
   const inOrder = [...sources].sort((a, b) => a.attempt.returnedMs - b.attempt.returnedMs);
   const reads = [...knownVersions(key).doneReads].sort((a, b) => a.invokedMs - b.invokedMs);
   const groups = new Map<number, Group>();
@@ -57,9 +57,9 @@ export function judgeLaterReads(
       group.floor.raise(clock, attempt);
       for (const dot of dots) group.floor.addDot(dot, attempt);
     }
-    const answers = answersOf(read.level, homes);
+    const responses = responsesOf(read.level, replicas);
     for (const { copies, fromMs, floor } of groups.values()) {
-      if (copiesLeft(losses, homes, copies, fromMs, read.returnedMs) + answers > homes) judge(read, floor);
+      if (copiesLeft(losses, replicas, copies, fromMs, read.returnedMs) + responses > replicas) check(read, floor);
     }
   }
 }

@@ -52,8 +52,8 @@ export const linearizableKey: SequentialModel<KeyState, Operation> = {
     if (kind === 'read') return shown === state ? state : undefined;
     if (shown !== undefined) {
       // Whoever saw the key absent may be refused though it still is: deletions of other keys raise its revision.
-      const mayRefuse = !holds(state, test) || (test?.kind === 'unchanged' && test.since === 0);
-      return mayRefuse && shown === state ? state : undefined;
+      const mayReject = !holds(state, test) || (test?.kind === 'unchanged' && test.since === 0);
+      return mayReject && shown === state ? state : undefined;
     }
     if (!holds(state, test)) return undefined;
     return kind === 'put' ? write : kind === 'delete' ? 0 : state;
@@ -83,11 +83,11 @@ export function linearizableKeys(
   attempts: readonly KeyAttempt[],
   clockErrorMs: number,
 ): readonly Violation[] {
-  return judgeLinearizableKeys(attempts, clockErrorMs).violations;
+  return checkLinearizableKeys(attempts, clockErrorMs).violations;
 }
 
 /** The same, and for how many keys the search gave up. */
-export function judgeLinearizableKeys(
+export function checkLinearizableKeys(
   attempts: readonly KeyAttempt[],
   clockErrorMs: number,
 ): { readonly violations: readonly Violation[]; readonly undecided: number } {

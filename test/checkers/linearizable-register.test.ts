@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { done, HandMadeHistory, notApplied, seen } from './hand-made-history.ts';
-import { judgeRegister, linearizableRegister, registerCounts } from './linearizable-register.ts';
+import { checkRegister, linearizableRegister, registerCounts } from './linearizable-register.ts';
 
 function kind(history: HandMadeHistory): string {
-  const judgement = judgeRegister(history.history(), history.run());
-  return judgement.kind === 'not-applicable' ? judgement.why : judgement.kind;
+  const assessment = checkRegister(history.history(), history.run());
+  return assessment.kind === 'not-applicable' ? assessment.why : assessment.kind;
 }
 
 const nothing = { context: seen('') };

@@ -21,7 +21,7 @@
 
 import { attemptText, violationOf } from './attempt-text.ts';
 import { withCollected } from './collected.ts';
-import { answersOf, lossesOfHomes, quorumOf } from './copies-left.ts';
+import { responsesOf, lossesOfReplicas, quorumOf } from './copies-left.ts';
 import type { KeyHistory, RunHistory, SeenContext, Violation, WriteAttempt } from './history.ts';
 import { seenCovers } from './history.ts';
 import { type DoneRead, type KnownVersions, knownVersions } from './known-versions.ts';
@@ -42,7 +42,7 @@ export const register: SequentialModel<number, RegisterOperation> = {
   hash: (state) => state,
 };
 
-export type RegisterJudgement =
+export type RegisterAssessment =
   | { readonly kind: 'not-applicable'; readonly why: string }
   | { readonly kind: 'linearizable' }
   | { readonly kind: 'undecided'; readonly steps: number }
@@ -52,8 +52,8 @@ export type RegisterJudgement =
 const stepsMax = 200_000;
 
 export function linearizableRegister(key: KeyHistory, run: RunHistory): readonly Violation[] {
-  const judgement = judgeRegister(key, run);
-  return judgement.kind === 'violated' ? [judgement.violation] : [];
+  const assessment = checkRegister(key, run);
+  return assessment.kind === 'violated' ? [assessment.violation] : [];
 }
 
 /** How many keys of the run were checked as registers, and how many could not be decided. */
@@ -66,7 +66,7 @@ export function registerCounts(run: RunHistory): {
   let undecided = 0;
   let notApplicable = 0;
   for (const key of run.keys) {
-    const { kind } = judgeRegister(key, run);
+    const { kind } = checkRegister(key, run);
     if (kind === 'not-applicable') notApplicable++;
     else if (kind === 'undecided') undecided++;
     else checked++;
@@ -74,14 +74,14 @@ export function registerCounts(run: RunHistory): {
   return { checked, undecided, notApplicable };
 }
 
-const judged = new WeakMap<KeyHistory, RegisterJudgement>();
+const evaluated = new WeakMap<KeyHistory, RegisterAssessment>();
 
-export function judgeRegister(key: KeyHistory, run: RunHistory): RegisterJudgement {
-  const before = judged.get(key);
+export function checkRegister(key: KeyHistory, run: RunHistory): RegisterAssessment {
+  const before = evaluated.get(key);
   if (before !== undefined) return before;
-  const judgement = judge(key, run);
-  judged.set(key, judgement);
-  return judgement;
+  const assessment = check(key, run);
+  evaluated.set(key, assessment);
+  return assessment;
 }
 
 /** One logical write in the writer's order. */
@@ -93,9 +93,9 @@ interface OrderedWrite {
   readonly returnMs: number;
 }
 
-function judge(key: KeyHistory, run: RunHistory): RegisterJudgement {
+function check(key: KeyHistory, run: RunHistory): RegisterAssessment {
   if (key.conflictPolicy !== 'siblings') return { kind: 'not-applicable', why: 'the last write wins here' };
-  if (lossesOfHomes(key, run).length > 0) return { kind: 'not-applicable', why: 'a home lost memory' };
+  if (lossesOfReplicas(key, run).length > 0) return { kind: 'not-applicable', why: 'a home lost memory' };
   const known = knownVersions(key);
   const writes = orderOf(known, quorumOf(key.homes.length), key.homes.length);
   if (typeof writes === 'string') return { kind: 'not-applicable', why: writes };
@@ -104,7 +104,7 @@ function judge(key: KeyHistory, run: RunHistory): RegisterJudgement {
   const behind: { readonly write?: OrderedWrite; readonly read?: DoneRead }[] = [];
   const positionsRead = new Set<number>();
   for (const read of known.doneReads) {
-    if (answersOf(read.level, key.homes.length) < quorumOf(key.homes.length)) continue;
+    if (responsesOf(read.level, key.homes.length) < quorumOf(key.homes.length)) continue;
     const context = withCollected(key, read.outcome.context, read.returnedMs);
     const position = newestSeen(known, writes, read, context);
     positionsRead.add(position);
@@ -149,7 +149,7 @@ function judge(key: KeyHistory, run: RunHistory): RegisterJudgement {
 }
 
 /** The logical writes in the order of their one writer, or why they have none. */
-function orderOf(known: KnownVersions, quorum: number, homes: number): readonly OrderedWrite[] | string {
+function orderOf(known: KnownVersions, quorum: number, replicas: number): readonly OrderedWrite[] | string {
   const ordered: OrderedWrite[] = [];
   let client: string | undefined;
   /** When the writer had heard of all its writes so far. */
@@ -167,7 +167,7 @@ function orderOf(known: KnownVersions, quorum: number, homes: number): readonly 
       if (attempt.action === 'touch') return 'it is touched';
       if (attempt.causality !== 'context') return 'it is written without a context';
       if (attempt.sloppy === true) return 'stand-ins counted for its writes';
-      if (attempt.level === 'any' || answersOf(attempt.level, homes) < quorum)
+      if (attempt.level === 'any' || responsesOf(attempt.level, replicas) < quorum)
         return 'it is written below the quorum';
       happened = true;
       if (attempt.outcome.kind === 'done') returnMs = Math.min(returnMs, attempt.returnedMs);

@@ -18,12 +18,12 @@ const name = 'not-applied-never-read';
 
 export function notAppliedNeverRead(key: KeyHistory, run: RunHistory): readonly Violation[] {
   const known = knownVersions(key);
-  const refused = known.writes.filter((write) => write.outcome.kind === 'not-applied');
+  const rejected = known.writes.filter((write) => write.outcome.kind === 'not-applied');
   const violations: Violation[] = [];
-  if (refused.length > 0) {
+  if (rejected.length > 0) {
     const byValue = new Map<string, WriteAttempt[]>();
     const byRequest = new Map<string, WriteAttempt[]>();
-    for (const write of refused) {
+    for (const write of rejected) {
       if (mayHaveHappened(known, write)) continue;
       if (write.value !== undefined) push(byValue, write.value, write);
       if (write.requestId !== undefined) push(byRequest, write.requestId, write);
@@ -66,9 +66,9 @@ export function notAppliedNeverRead(key: KeyHistory, run: RunHistory): readonly 
 }
 
 /** True when an attempt of the same write, with the same content, was or may have been applied. */
-function mayHaveHappened(known: KnownVersions, refused: WriteAttempt): boolean {
-  const attempts = known.attemptsOf.get(refused.write) ?? [];
-  return attempts.some((other) => other.outcome.kind !== 'not-applied' && other.value === refused.value);
+function mayHaveHappened(known: KnownVersions, rejected: WriteAttempt): boolean {
+  const attempts = known.attemptsOf.get(rejected.write) ?? [];
+  return attempts.some((other) => other.outcome.kind !== 'not-applied' && other.value === rejected.value);
 }
 
 function countDeletions(key: KeyHistory, known: KnownVersions, violations: Violation[]): void {
@@ -85,11 +85,11 @@ function countDeletions(key: KeyHistory, known: KnownVersions, violations: Viola
     if (outcome.kind === 'unknown') possible++;
   }
   if (unexplained.size <= possible) return;
-  const refused = known.writes.filter((w) => w.action === 'delete' && w.outcome.kind === 'not-applied');
+  const rejected = known.writes.filter((w) => w.action === 'delete' && w.outcome.kind === 'not-applied');
   const atMs = Math.max(...unexplained.values());
   const dots = [...unexplained.keys()].join(', ');
-  const message = `the deletions ${dots} were stored, but no delete was answered with their dots and only ${possible} are of unknown outcome: one that was reported as not applied happened (${refused.length === 0 ? 'none was even sent' : attemptsText(refused)})`;
-  violations.push(violationOf(name, key, refused, atMs, message));
+  const message = `the deletions ${dots} were stored, but no delete was answered with their dots and only ${possible} are of unknown outcome: one that was reported as not applied happened (${rejected.length === 0 ? 'none was even sent' : attemptsText(rejected)})`;
+  violations.push(violationOf(name, key, rejected, atMs, message));
 }
 
 function push<V>(map: Map<string, V[]>, key: string, value: V): void {

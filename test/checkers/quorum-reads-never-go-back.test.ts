@@ -40,9 +40,9 @@ test('TWO is a quorum of three', () => {
   expect(violations(new HandMadeHistory().read(0, 5, 'a1', [v1], two).read(6, 7, '', [], two))).toHaveLength(
     1,
   );
-  const homes = ['n1', 'n2', 'n3', 'n4', 'n5'];
+  const replicas = ['n1', 'n2', 'n3', 'n4', 'n5'];
   expect(
-    violations(new HandMadeHistory({ homes }).read(0, 5, 'a1', [v1], two).read(6, 7, '', [], two)),
+    violations(new HandMadeHistory({ homes: replicas }).read(0, 5, 'a1', [v1], two).read(6, 7, '', [], two)),
   ).toEqual([]);
 });
 

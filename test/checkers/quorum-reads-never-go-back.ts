@@ -21,23 +21,23 @@
 import { attemptText, violationOf } from './attempt-text.ts';
 import { coversParts } from './clock-floor.ts';
 import { withCollected } from './collected.ts';
-import { answersOf, copiesLeft, copiesOf, lossesOfHomes, quorumOf } from './copies-left.ts';
+import { responsesOf, copiesLeft, copiesOf, lossesOfReplicas, quorumOf } from './copies-left.ts';
 import type { DotName, KeyHistory, RunHistory, Violation } from './history.ts';
 import { type DoneRead, type KnownVersions, knownVersions } from './known-versions.ts';
-import { judgeLaterReads, type Source } from './later-reads.ts';
+import { checkLaterReads, type Source } from './later-reads.ts';
 
 const name = 'quorum-reads-never-go-back';
 
 export function quorumReadsNeverGoBack(key: KeyHistory, run: RunHistory): readonly Violation[] {
   const violations: Violation[] = [];
   const known = knownVersions(key);
-  const homes = key.homes.length;
+  const replicas = key.homes.length;
   const allSynced = known.writes.every((write) => write.durability === 'sync-quorum');
   const sources: Source[] = [];
   const repairing: DoneRead[] = [];
   for (const read of known.doneReads) {
-    const acked = answersOf(read.level, homes);
-    if (acked < quorumOf(homes)) continue;
+    const acked = responsesOf(read.level, replicas);
+    if (acked < quorumOf(replicas)) continue;
     repairing.push(read);
     const copies = { acked, synced: allSynced ? acked : 0 };
     sources.push({ attempt: read, copies, clock: read.outcome.context.clock, dots: [] });
@@ -48,7 +48,7 @@ export function quorumReadsNeverGoBack(key: KeyHistory, run: RunHistory): readon
     if (acked === 0 || dot === undefined) continue;
     sources.push({ attempt: write, copies: copiesOf(key, write), clock: context.clock, dots: [dot] });
   }
-  judgeLaterReads(key, run, sources, (read, floor) => {
+  checkLaterReads(key, run, sources, (read, floor) => {
     const missing = floor.missingIn(withCollected(key, read.outcome.context, read.returnedMs));
     if (missing === undefined) return;
     const { dot, source } = missing;
@@ -68,8 +68,8 @@ function shownAgain(
   allSynced: boolean,
   violations: Violation[],
 ): void {
-  const homes = key.homes.length;
-  const losses = lossesOfHomes(key, run);
+  const replicas = key.homes.length;
+  const losses = lossesOfReplicas(key, run);
   const lastShown = new Map<DotName, DoneRead>();
   for (const read of known.doneReads) {
     for (const { dot } of read.outcome.versions) {
@@ -86,10 +86,10 @@ function shownAgain(
       if (read.returnedMs > later.invokedMs) continue;
       if (!coversParts(read.outcome.context.clock, version.parts)) continue;
       if (read.outcome.versions.some((shown) => shown.dot === dot)) continue;
-      const acked = answersOf(read.level, homes);
+      const acked = responsesOf(read.level, replicas);
       const copies = { acked, synced: allSynced ? acked : 0 };
-      const left = copiesLeft(losses, homes, copies, read.invokedMs, later.returnedMs);
-      if (left + answersOf(later.level, homes) <= homes) continue;
+      const left = copiesLeft(losses, replicas, copies, read.invokedMs, later.returnedMs);
+      if (left + responsesOf(later.level, replicas) <= replicas) continue;
       const message = `${attemptText(read)} knew ${dot} and that it was superseded, but ${attemptText(later)}, which began later, shows it`;
       violations.push(violationOf(name, key, [read, later], later.returnedMs, message));
       break;

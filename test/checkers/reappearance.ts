@@ -11,7 +11,7 @@
 
 import { attemptText, violationOf } from './attempt-text.ts';
 import { ClockFloor, partsOf } from './clock-floor.ts';
-import { copiesLeft, copiesOf, lossesOfHomes } from './copies-left.ts';
+import { copiesLeft, copiesOf, lossesOfReplicas } from './copies-left.ts';
 import type {
   Attempt,
   ClockEntries,
@@ -22,7 +22,7 @@ import type {
   Violation,
 } from './history.ts';
 import { type DoneWrite, knownVersions, supersededBy } from './known-versions.ts';
-import { judgeLaterReads, type Source } from './later-reads.ts';
+import { checkLaterReads, type Source } from './later-reads.ts';
 
 export function reappearances(
   checker: string,
@@ -41,7 +41,7 @@ export function reappearances(
   }
   if (sources.length === 0) return violations;
 
-  judgeLaterReads(key, run, sources, (read, floor) => {
+  checkLaterReads(key, run, sources, (read, floor) => {
     for (const { dot, value } of read.outcome.versions) {
       const write = floor.sourceOf(dot, partsOf(dot));
       if (write === undefined) continue;
@@ -51,7 +51,7 @@ export function reappearances(
   });
 
   const left = new ClockFloor<Attempt>();
-  const losses = lossesOfHomes(key, run);
+  const losses = lossesOfReplicas(key, run);
   for (const { attempt, copies, clock, dots } of sources) {
     if (copiesLeft(losses, key.homes.length, copies, attempt.invokedMs, run.endedMs) === 0) continue;
     left.raise(clock, attempt);
@@ -66,7 +66,7 @@ export function reappearances(
   }
   for (const { nodes: holders, versions } of nodes.values()) {
     for (const version of versions) {
-      for (const dot of [version.dot, ...rememberedTwins(version, key, run)]) {
+      for (const dot of [version.dot, ...rememberedDuplicates(version, key, run)]) {
         const write = left.sourceOf(dot, partsOf(dot));
         if (write === undefined) continue;
         const what = dot === version.dot ? 'it' : `its twin ${version.dot}`;
@@ -80,23 +80,23 @@ export function reappearances(
 }
 
 /** Other attempts at the version's request that had seen the same, and that some replica remembers. */
-function rememberedTwins(
+function rememberedDuplicates(
   { dot, clock }: SeenVersion,
-  { witnessed, conflictPolicy, homes }: KeyHistory,
+  { witnessed, conflictPolicy, homes: replicas }: KeyHistory,
   { startedMs }: RunHistory,
 ): readonly DotName[] {
   const requestId = witnessed.find((version) => version.dot === dot)?.requestId;
   if (requestId === undefined || startedMs === undefined || conflictPolicy !== 'siblings') return [];
   // A home that remembers no attempts keeps one of them, and gives it back to the others.
-  if (!homes.every((home) => startedMs.has(home))) return [];
-  const twins = witnessed.filter(
+  if (!replicas.every((replica) => startedMs.has(replica))) return [];
+  const duplicates = witnessed.filter(
     (other) =>
       other.requestId === requestId &&
       other.dot !== dot &&
       clockText(other.clock) === clockText(clock) &&
       (startedMs.get(other.node) ?? Number.POSITIVE_INFINITY) <= other.atMs,
   );
-  return twins.map((twin) => twin.dot);
+  return duplicates.map((duplicate) => duplicate.dot);
 }
 
 function clockText(clock: ClockEntries): string {

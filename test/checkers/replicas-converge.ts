@@ -28,9 +28,9 @@ export function replicasConverge(key: KeyHistory, run: RunHistory): readonly Vio
     if (nodes === undefined) holders.set(text, [node]);
     else nodes.push(node);
   }
-  const damaged = holders.get('damaged');
-  if (damaged !== undefined) {
-    const message = `the record is still damaged on ${damaged.join(', ')} at rest: nothing repaired it`;
+  const corrupt = holders.get('damaged');
+  if (corrupt !== undefined) {
+    const message = `the record is still damaged on ${corrupt.join(', ')} at rest: nothing repaired it`;
     violations.push(violationOf(name, key, [], run.endedMs, message));
     holders.delete('damaged');
   }

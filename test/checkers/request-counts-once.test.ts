@@ -8,7 +8,7 @@ function violations(history: HandMadeHistory): readonly string[] {
 }
 
 const id = { write: 1, requestId: 'aa' };
-const twins = [
+const duplicates = [
   { dot: 'a1', value: 'v1' },
   { dot: 'b1', value: 'v1' },
 ];
@@ -19,18 +19,18 @@ function retried(): HandMadeHistory {
 
 test('one version of a request', () => {
   expect(
-    violations(retried().read(10, 11, 'a1 b1', twins.slice(0, 1)).rest('a1 b1', twins.slice(0, 1))),
+    violations(retried().read(10, 11, 'a1 b1', duplicates.slice(0, 1)).rest('a1 b1', duplicates.slice(0, 1))),
   ).toEqual([]);
 });
 
 test('a reader is shown both', () => {
-  expect(violations(retried().read(10, 11, 'a1 b1', twins))).toEqual([
+  expect(violations(retried().read(10, 11, 'a1 b1', duplicates))).toEqual([
     'put 1, put 2 are one request, but read 3 by reader through n1 (QUORUM, 10 ms - 11 ms) shows it twice, as 1/1/1 and 2/1/1',
   ]);
 });
 
 test('a record may hold both', () => {
-  expect(violations(retried().rest('a1 b1', twins))).toEqual([]);
+  expect(violations(retried().rest('a1 b1', duplicates))).toEqual([]);
 });
 
 test('what is not one request may be there twice', () => {

@@ -11,7 +11,7 @@
 
 import { groupOfText } from '../workload/key-text.ts';
 import { attemptText, violationOf } from './attempt-text.ts';
-import { answersOf, copiesLeft, copiesOf, lossesOfHomes } from './copies-left.ts';
+import { responsesOf, copiesLeft, copiesOf, lossesOfReplicas } from './copies-left.ts';
 import type { KeyHistory, RunHistory, Violation, WriteAttempt } from './history.ts';
 import { type DoneWrite, knownVersions } from './known-versions.ts';
 
@@ -53,8 +53,8 @@ export function scanFindsAll(run: RunHistory, scans: readonly FinishedScan[]): r
 /** A write for which the key has to be a row. */
 function promisedWrite(key: KeyHistory, run: RunHistory, scan: FinishedScan): DoneWrite | undefined {
   const { doneWrites, writes, byDot } = knownVersions(key);
-  const homes = key.homes.length;
-  const losses = lossesOfHomes(key, run);
+  const replicas = key.homes.length;
+  const losses = lossesOfReplicas(key, run);
   const deadly = writes.filter(
     ({ outcome, action, ttlMs, invokedMs }) =>
       outcome.kind !== 'not-applied' &&
@@ -69,8 +69,8 @@ function promisedWrite(key: KeyHistory, run: RunHistory, scan: FinishedScan): Do
     const begunMs = Math.min(...attempts.map(({ invokedMs }) => invokedMs));
     if (byDot.get(dot)?.mayBeHidden === true || deadly.some((other) => mayEnd(key, other, begunMs)))
       return false;
-    const left = copiesLeft(losses, homes, copiesOf(key, write), write.invokedMs, scan.endedMs);
-    return left + answersOf('quorum', homes) > homes;
+    const left = copiesLeft(losses, replicas, copiesOf(key, write), write.invokedMs, scan.endedMs);
+    return left + responsesOf('quorum', replicas) > replicas;
   });
 }
 

@@ -47,7 +47,7 @@ interface Known {
 
 const keyCount = 90;
 const rewrittenPerBatch = 12;
-const startsMaxWithoutDamage = 50;
+const startsMaxWithoutCorruption = 50;
 const callsAtOnce = 16;
 const { CONSISTENCY_LEVEL_ONE, CONSISTENCY_LEVEL_QUORUM, CONSISTENCY_LEVEL_ALL } = ConsistencyLevel;
 
@@ -68,13 +68,13 @@ export async function runFlipRounds(options: FlipRoundsOptions): Promise<FlipRou
   // Flips that all missed what matters would prove nothing: then some more.
   const enough = (): boolean =>
     result.flips >= options.flips &&
-    (result.sound < result.starts || result.starts >= startsMaxWithoutDamage);
+    (result.sound < result.starts || result.starts >= startsMaxWithoutCorruption);
   while (!enough() && result.wrong.length === 0) {
     await run.batch();
-    const { flips, starts, refused } = result;
+    const { flips, starts, refused: rejected } = result;
     const seconds = Math.round((performance.now() - startedMs) / 1000);
     options.onBatch?.(
-      `${options.engine}: ${flips} flips, ${starts} starts, ${refused} refused, ${seconds} s`,
+      `${options.engine}: ${flips} flips, ${starts} starts, ${rejected} refused, ${seconds} s`,
     );
   }
   result.seconds = (performance.now() - startedMs) / 1000;
@@ -197,9 +197,9 @@ class FlipRun {
       else if (view.storedBytes === 0 && known.states.length > 1) {
         result.absent++;
         absent = true;
-      } else if (this.#judge(known, view.versions, tailDropped, 'holds') === 'older') result.older++;
+      } else if (this.#check(known, view.versions, tailDropped, 'holds') === 'older') result.older++;
       const { versions } = await get(victim, known.key, CONSISTENCY_LEVEL_ONE);
-      if (!(absent && versions.length === 0)) this.#judge(known, versions, tailDropped, 'answers at ONE');
+      if (!(absent && versions.length === 0)) this.#check(known, versions, tailDropped, 'answers at ONE');
     });
     if (result.damaged + result.absent + result.older === before) result.sound++;
   }
@@ -207,7 +207,7 @@ class FlipRun {
   async #checkQuorum(victim: RealNode): Promise<void> {
     await forAll(this.#known, async (known) => {
       const { versions } = await get(victim, known.key, CONSISTENCY_LEVEL_QUORUM);
-      this.#judge(known, versions, false, 'answers at QUORUM');
+      this.#check(known, versions, false, 'answers at QUORUM');
     });
   }
 
@@ -218,19 +218,19 @@ class FlipRun {
       try {
         await until(async () => {
           const { versions } = await get(victim, known.key, CONSISTENCY_LEVEL_ALL);
-          this.#judge(known, versions, false, 'answers at ALL');
+          this.#check(known, versions, false, 'answers at ALL');
           replicas = await inspect(healthy, known.key);
-          return replicas.every(({ damaged, error }) => !damaged && error === undefined) && equal(replicas);
+          return replicas.every(({ damaged: corrupt, error }) => !corrupt && error === undefined) && equal(replicas);
         });
       } catch (error) {
         const cause = String((error as Error).cause ?? '');
         this.#wrong(`${name(known)} does not converge ${cause}: ${JSON.stringify(replicas.map(summary))}`);
       }
-      for (const { nodeId, versions } of replicas) this.#judge(known, versions, false, `${nodeId} holds`);
+      for (const { nodeId, versions } of replicas) this.#check(known, versions, false, `${nodeId} holds`);
     });
   }
 
-  #judge(
+  #check(
     known: Known,
     versions: readonly Version[],
     olderAllowed: boolean,
@@ -320,8 +320,8 @@ function contentOf({ contextText, storedBytes, versions }: ReplicaView): unknown
   return { contextText, storedBytes, versions };
 }
 
-function summary({ nodeId, contextText, storedBytes, damaged, error }: ReplicaView): unknown {
-  return { nodeId, contextText, storedBytes, damaged, error: error?.message };
+function summary({ nodeId, contextText, storedBytes, damaged: corrupt, error }: ReplicaView): unknown {
+  return { nodeId, contextText, storedBytes, damaged: corrupt, error: error?.message };
 }
 
 function name({ key }: Known): string {

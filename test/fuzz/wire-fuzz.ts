@@ -46,14 +46,14 @@ export interface FuzzResult {
 }
 
 /** An answer must have come after this. */
-const answerWithinMs = 15_000;
+const responseWithinMs = 15_000;
 /** Streams that the server ends only with the client (what is watched) are let go after this. */
 const watchMs = 50;
 const sessionCount = 8;
 const problemsMax = 20;
 const resourceExhausted = '8';
 /** So often in a row a busy node may refuse a proper call. */
-const refusalsMax = 100;
+const rejectionsMax = 100;
 /** A proper put and get is made after this many cases. */
 const checkEvery = 1_000;
 
@@ -125,7 +125,7 @@ class Fuzzer {
     const copies = isStream ? random.between(1, 3) : 1;
     const body = Buffer.concat(Array.from({ length: copies }, () => grpcMessage(bytes)));
     const ending = await this.#call({ ':path': path }, [body], path);
-    this.#judge(index, path, ending, { mayReset: false });
+    this.#check(index, path, ending, { mayReset: false });
     if (ending.grpcStatus === '0' && path.endsWith('/Put') && ending.firstMessage !== undefined) {
       this.#keepContext(ending.firstMessage);
     }
@@ -195,7 +195,7 @@ class Fuzzer {
     const ending = await this.#call(headers, splitUp(Buffer.concat(chunks), random), path);
     // A path without a slash in front is an error of HTTP/2 already.
     const mayReset = headers[':path'] === '*';
-    this.#judge(index, `${path} with a frame that lies`, ending, { mayReset });
+    this.#check(index, `${path} with a frame that lies`, ending, { mayReset });
   }
 
   // ---- raw HTTP/2 ----------------------------------------------------------------------------
@@ -238,7 +238,7 @@ class Fuzzer {
         halfClosed = true;
         socket.end();
       }, 200);
-      const late = setTimeout(() => end('silent'), answerWithinMs);
+      const late = setTimeout(() => end('silent'), responseWithinMs);
       socket.on('error', () => end('closed'));
       socket.on('close', () => end(halfClosed ? 'cut-off' : 'closed'));
       socket.on('data', (data) => {
@@ -262,7 +262,7 @@ class Fuzzer {
       const path = `/kindred.v1.KeyValueService/${method}`;
       let ending = await this.#call({ ':path': path }, [grpcMessage(body)], path);
       // A node that is kept busy may say so, and then take it.
-      for (let again = 0; ending.grpcStatus === resourceExhausted && again < refusalsMax; again++) {
+      for (let again = 0; ending.grpcStatus === resourceExhausted && again < rejectionsMax; again++) {
         ending = await this.#call({ ':path': path }, [grpcMessage(body)], path);
       }
       if (ending.grpcStatus !== '0') {
@@ -298,7 +298,7 @@ class Fuzzer {
       const late = setTimeout(() => {
         how = 'silent';
         stream.close();
-      }, answerWithinMs);
+      }, responseWithinMs);
       const take = (fields: Record<string, unknown>): void => {
         if (fields[':status'] !== undefined) httpStatus = Number(fields[':status']);
         if (fields['grpc-status'] === undefined) return;
@@ -333,10 +333,10 @@ class Fuzzer {
     });
   }
 
-  #judge(index: number, what: string, ending: Ending, rules: { readonly mayReset: boolean }): void {
+  #check(index: number, what: string, ending: Ending, rules: { readonly mayReset: boolean }): void {
     const { how, grpcStatus, httpStatus, message } = ending;
     const at = `case ${index} (${what})`;
-    if (how === 'silent') this.#problem(at, `no answer within ${answerWithinMs} ms`);
+    if (how === 'silent') this.#problem(at, `no answer within ${responseWithinMs} ms`);
     else if (how === 'let-go') this.#count('watching');
     else if (grpcStatus !== undefined) {
       this.#count(`grpc ${grpcStatus}`);

@@ -166,11 +166,11 @@ test('a full bucket refuses what would make it larger, and nothing else', async 
       run(`put new-${count++} ${value} ${in_} --json`, undefined, node);
     for (const node of [0, 1, 2]) {
       await expect.poll(async () => (await putNew(node)).code).toBe(1);
-      const refused = await putNew(node);
-      expect(refused.json()).toMatchObject({
+      const rejected = await putNew(node);
+      expect(rejected.json()).toMatchObject({
         error: { code: 'RESOURCE_EXHAUSTED', reason: 'TOO_LARGE', outcome: 'not-applied' },
       });
-      expect(refused.out).toContain(`kindred access quota ${bucket}`);
+      expect(rejected.out).toContain(`kindred access quota ${bucket}`);
       expect((await run(`update tags --add ${node} ${in_}`, undefined, node)).code).not.toBe(0);
       for (const line of [`put old ${value}`, 'update visits --count 1', 'touch a --ttl 1h'])
         expect(await run(`${line} ${in_}`, undefined, node)).toMatchObject({ code: 0, err: '' });

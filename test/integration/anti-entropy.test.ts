@@ -41,7 +41,7 @@ async function identical(node: RealNode): Promise<number> {
     const views = new Set(
       replicas.map(({ versions, contextText }) => JSON.stringify([versions, contextText])),
     );
-    if (views.size === 1 && replicas.every(({ error, damaged }) => error === undefined && !damaged)) count++;
+    if (views.size === 1 && replicas.every(({ error, damaged: corrupt }) => error === undefined && !corrupt)) count++;
   }
   return count;
 }

@@ -48,11 +48,11 @@ node: n1
     };
     await start({});
     await storeRecord(engine);
-    const refused = (why: string) => ({ code: 'other-layout', message: expect.stringContaining(why) });
-    await expect(start({ zone: 'a' })).rejects.toMatchObject(refused('members.n4.zone was b and is a'));
-    await expect(start({ members: 5 })).rejects.toMatchObject(refused('member n5 was added'));
+    const rejected = (why: string) => ({ code: 'other-layout', message: expect.stringContaining(why) });
+    await expect(start({ zone: 'a' })).rejects.toMatchObject(rejected('members.n4.zone was b and is a'));
+    await expect(start({ members: 5 })).rejects.toMatchObject(rejected('member n5 was added'));
     await expect(start({ copies: 3 })).rejects.toMatchObject(
-      refused('buckets.default.replication (or cluster.replication) was 2 and is 3'),
+      rejected('buckets.default.replication (or cluster.replication) was 2 and is 3'),
     );
     // The data were not touched.
     await start({});

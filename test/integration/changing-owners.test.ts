@@ -8,7 +8,7 @@ import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { type NodeParts, wireNode } from '../../src/node/wiring/wiring.ts';
-import { type ComparisonOutcome, noCounts } from '../../src/repair/anti-entropy/exchange-run.ts';
+import { type ExchangeOutcome, noCounts } from '../../src/repair/anti-entropy/exchange-run.ts';
 import { until } from '../support/clusters/real-cluster.ts';
 
 const names = ['n1', 'n2', 'n3', 'n4'];
@@ -48,9 +48,9 @@ function adopt({ layout }: NodeParts, step: ChangeStep | undefined): void {
   layout.adopt({ ...map, number: map.number + 1, present: isDecided ? after : before, change });
 }
 
-async function compareAll({ antiEntropy }: NodeParts): Promise<readonly ComparisonOutcome[]> {
+async function compareAll({ antiEntropy }: NodeParts): Promise<readonly ExchangeOutcome[]> {
   const wanted = { bucket: undefined, dryRun: false, isStopped: () => false, throttle: undefined };
-  const outcomes: ComparisonOutcome[] = [];
+  const outcomes: ExchangeOutcome[] = [];
   for (const pair of antiEntropy.pairs())
     outcomes.push(await antiEntropy.compare({ ...pair, ...wanted }, noCounts()));
   return outcomes;
@@ -62,8 +62,8 @@ test('next owners fill themselves by comparisons under the map that all have, an
   const keys = Array.from({ length: 50 }, (_, i) => recordKeyOf('default', Buffer.from(`key ${i}`)));
   for (const key of keys) {
     const { partition } = first.records.place(key);
-    const homes = first.layout.ownersOf(3, partition).homes;
-    const made = nodes.find(({ layout }) => layout.self.id === homes[0]) as NodeParts;
+    const replicas = first.layout.ownersOf(3, partition).homes;
+    const made = nodes.find(({ layout }) => layout.self.id === replicas[0]) as NodeParts;
     const intent = {
       value: Buffer.from('value'),
       causality: { kind: 'blind', mode: 'overwrite' },
@@ -71,7 +71,7 @@ test('next owners fill themselves by comparisons under the map that all have, an
       requestId: undefined,
     } as const;
     while (made.replica.prepare() !== undefined) await made.replica.prepare();
-    const options = { sync: false, forgetDamaged: false };
+    const options = { sync: false, forgetCorrupt: false };
     await made.replica.coordinate(made.records.place(key), intent, options).stored;
   }
   const holds = ({ records }: NodeParts): number =>
@@ -81,7 +81,7 @@ test('next owners fill themselves by comparisons under the map that all have, an
   const gained = first.layout
     .placementFor(3)
     .ownedPartitions(leaving)
-    .find((id) => !first.layout.placementFor(3).isHome(id, first.layout.self.id));
+    .find((id) => !first.layout.placementFor(3).isReplica(id, first.layout.self.id));
   if (gained === undefined) throw new Error('the first node owns all that the last one does');
   await last.store.tombstones.raiseCollected(gained, { mark: 1, diedMicros: 1_000 });
 

@@ -94,14 +94,14 @@ async function untilFree(ports: readonly number[]): Promise<void> {
     .toBe(true);
 }
 
-interface Answer {
+interface Response {
   readonly code: number;
   readonly out: string;
   readonly err: string;
 }
 
 /** A client command in this process: starting one for each would take most of the test's time. */
-async function run(endpoint: string, args: readonly string[], input = ''): Promise<Answer> {
+async function run(endpoint: string, args: readonly string[], input = ''): Promise<Response> {
   let [out, err] = ['', ''];
   const stdin = new PassThrough();
   stdin.end(input);
@@ -129,7 +129,7 @@ describe('against a cluster of three', () => {
   let base: number;
   let dev: Kindred;
   let endpoint: string;
-  const kindred = (...args: string[]): Promise<Answer> => run(endpoint, args);
+  const kindred = (...args: string[]): Promise<Response> => run(endpoint, args);
 
   beforeAll(async () => {
     base = await freePortBase(3);
@@ -177,16 +177,16 @@ describe('against a cluster of three', () => {
     await kindred('put', 'cart', 'milk\nbread', '--context', seen);
     const both = await kindred('get', 'cart', '--json');
     expect(both.code).toBe(5);
-    const answer = JSON.parse(both.out) as {
+    const response = JSON.parse(both.out) as {
       state: string;
       versions: { value: { text: string }; dot: { text: string } }[];
     };
-    expect(answer.state).toBe('conflict');
-    expect(answer.versions.map((version) => version.value.text).sort()).toEqual([
+    expect(response.state).toBe('conflict');
+    expect(response.versions.map((version) => version.value.text).sort()).toEqual([
       'milk\nbread',
       'milk\neggs',
     ]);
-    expect(new Set(answer.versions.map((version) => version.dot.text)).size).toBe(2);
+    expect(new Set(response.versions.map((version) => version.dot.text)).size).toBe(2);
     expect((await kindred('resolve', 'cart', '--pick', 'union')).code).toBe(0);
     expect(await kindred('get', 'cart')).toMatchObject({ code: 0, out: 'milk\neggs\nbread' });
     expect((await kindred('resolve', 'cart')).err).toContain('nothing to resolve');
@@ -256,8 +256,8 @@ describe('against a cluster of three', () => {
     dev.type('kill n3');
     await dev.until(/n3 has ended: signal SIGKILL; to start it again type: start n3/, before);
     await expect.poll(async () => (await kindred('put', 'k', 'v', '--level', 'all')).code).toBe(1);
-    const refused = await kindred('put', 'k', 'v', '--level', 'all');
-    expect(refused.err).toContain('NOT APPLIED');
+    const rejected = await kindred('put', 'k', 'v', '--level', 'all');
+    expect(rejected.err).toContain('NOT APPLIED');
     expect((await kindred('put', 'k', 'v', '--level', 'quorum')).code).toBe(0);
     expect((await kindred('status')).code).toBe(1);
     dev.type('start n3');
@@ -455,7 +455,7 @@ describe('the life of processes', { tags: 'slow' }, () => {
     await expect
       .poll(() =>
         fetch(`http://127.0.0.1:${base + 200}/readyz`).then(
-          (answer) => answer.status,
+          (response) => response.status,
           () => 0,
         ),
       )

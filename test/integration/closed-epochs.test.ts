@@ -85,12 +85,12 @@ async function write(at: number, value: number): Promise<void> {
       expiry: { kind: 'never' },
       requestId: undefined,
     },
-    { sync: true, forgetDamaged: false },
+    { sync: true, forgetCorrupt: false },
   );
   await stored;
   if (written.kind !== 'written')
     throw new Error(`write ${value}: ${written.kind === 'refused' ? written.why : written.kind}`);
-  const how = { sync: true, restoreDamaged: false };
+  const how = { sync: true, restoreCorrupt: false };
   for (const other of nodes)
     if (other !== nodes[at]) await other.records.merge(recordKey, written.bytes, how);
 }

@@ -26,9 +26,9 @@ async function timed(call: () => Promise<unknown>): Promise<number> {
   return performance.now() - startedMs;
 }
 
-async function all(answers: AsyncIterable<unknown>): Promise<number> {
+async function all(responses: AsyncIterable<unknown>): Promise<number> {
   let count = 0;
-  for await (const _ of answers) count++;
+  for await (const _ of responses) count++;
   return count;
 }
 

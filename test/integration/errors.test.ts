@@ -266,7 +266,7 @@ test('replicas that are silent, fail, or are gone', async () => {
 test.each([
   ['disk-full', 'DISK_FULL', 'RESOURCE_EXHAUSTED'],
   ['io-error', 'STORAGE_FAILED', 'UNAVAILABLE'],
-] as const)("this node's own disk: %s", async (code, reason, refused) => {
+] as const)("this node's own disk: %s", async (code, reason, rejected) => {
   const [n1] = await start(1);
   const { keyValue } = n1.clients;
   await keyValue.put({ key, value });
@@ -279,7 +279,7 @@ test.each([
   });
   expect(first.detail?.safeToRetry).toBe(false);
   const second = await fails((options) => keyValue.put({ key, value }, options), {
-    code: refused,
+    code: rejected,
     reason,
     outcome: 'NOT_APPLIED',
   });

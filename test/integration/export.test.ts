@@ -127,8 +127,8 @@ test('a file that was cut is refused before anything is sent, and a pipe told of
   const cut = out.split('\n').slice(0, 60).join('\r\n');
   const file = join(directory, 'cut.jsonl');
   writeFileSync(file, cut);
-  const refused = await run(to, ['import', file, '--bucket', 'nobody']);
-  expect([refused.code, refused.err]).toEqual([2, expect.stringContaining('has no last line')]);
+  const rejected = await run(to, ['import', file, '--bucket', 'nobody']);
+  expect([rejected.code, rejected.err]).toEqual([2, expect.stringContaining('has no last line')]);
   const taken = await run(to, ['import', file, '--incomplete', '--skip', '9']);
   expect([taken.code, taken.err]).toEqual([0, expect.stringContaining('imported 50 records')]);
   const piped = await run(to, ['import'], cut);
@@ -229,14 +229,14 @@ test('a damaged backup is named before anything is restored', async () => {
   await run(from, ['backup', folder]);
   const [file = ''] = readdirSync(folder).filter((name) => name.startsWith('default'));
   const bytes = readFileSync(join(folder, file));
-  for (const [damage, problem] of [
+  for (const [corruption, problem] of [
     [() => truncateSync(join(folder, file), bytes.length - 9), 'bytes, and should have'],
     [() => writeFileSync(join(folder, file), bytes.with(bytes.length >> 1, 0)), file],
     [() => rmSync(join(folder, file)), 'is missing'],
   ] as const) {
-    damage();
-    const refused = await run(to, ['restore', folder, '--bucket', 'default', '--into', 'unwanted']);
-    expect([refused.code, refused.err]).toEqual([2, expect.stringContaining(problem)]);
+    corruption();
+    const rejected = await run(to, ['restore', folder, '--bucket', 'default', '--into', 'unwanted']);
+    expect([rejected.code, rejected.err]).toEqual([2, expect.stringContaining(problem)]);
   }
   expect((await run(to, ['buckets'])).out).not.toContain('unwanted');
 });

@@ -40,8 +40,8 @@ class TopologyWatch {
   async #watch(observer: RealNode, of: RealNode): Promise<number> {
     const topology = createClient(TopologyServiceDefinition, observer.channel);
     try {
-      for await (const answer of topology.watchTopology({})) {
-        const node = answer.topology?.nodes.find(({ id }) => id === of.id);
+      for await (const response of topology.watchTopology({})) {
+        const node = response.topology?.nodes.find(({ id }) => id === of.id);
         if (node === undefined || node.state === this.last?.state) continue;
         this.seen.push({ state: node.state, reason: node.stateReason, atMs: performance.now() });
       }

@@ -5,7 +5,7 @@ import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import type { Clients } from '../support/grpc/client-port.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 
-const patience = { timeout: 30_000, interval: 50 };
+const retryBudget = { timeout: 30_000, interval: 50 };
 const all = { strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL } } as const;
 
 const quorum = {
@@ -33,7 +33,7 @@ async function settled({ cluster }: Clients): Promise<void> {
     .poll(async () => {
       const { status } = await cluster.getClusterStatus({});
       return status?.change?.step ?? 0;
-    }, patience)
+    }, retryBudget)
     .toBe(0);
 }
 
@@ -48,7 +48,7 @@ test('a node joins, takes its share over, and another one leaves, while clients 
   await expect
     .poll(
       async () => (await clients.cluster.getClusterStatus({})).status?.members.map(({ id }) => id),
-      patience,
+      retryBudget,
     )
     .toContain('n4');
   let written = 300;
@@ -87,7 +87,7 @@ test('after two of three nodes are lost for good, the third recovers the cluster
   const lost = ['n1', 'n2'];
   const recovered = await vi.waitFor(
     () => clients.cluster.recoverCluster({ lost, confirm: 'local' }),
-    patience,
+    retryBudget,
   );
   expect(recovered).toMatchObject({ mapNumber: 2_000_000, deciders: ['n3'], partitionsWithOneCopy: 64 });
   const joining = ['n4', 'n5'].map((id) => cluster.join(id));
@@ -95,7 +95,7 @@ test('after two of three nodes are lost for good, the third recovers the cluster
     { oldId: 'n1', newId: 'n4' },
     { oldId: 'n2', newId: 'n5' },
   ];
-  await vi.waitFor(() => change(clients, { replace, lost }), patience);
+  await vi.waitFor(() => change(clients, { replace, lost }), retryBudget);
   const [n4] = await Promise.all(joining);
   await settled(clients);
   for (const key of keys) {
@@ -120,7 +120,7 @@ test('deletions that name a former owner are collected, like all others', {
   const { clients } = cluster.nodes[0] as (typeof cluster.nodes)[number];
   const joining = cluster.join('n4');
   await expect
-    .poll(async () => (await clients.cluster.getClusterStatus({})).status?.members.length, patience)
+    .poll(async () => (await clients.cluster.getClusterStatus({})).status?.members.length, retryBudget)
     .toBe(4);
   await change(clients, { add: ['n4'] });
   const nodes = [...cluster.nodes, await joining];

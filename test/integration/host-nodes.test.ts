@@ -86,33 +86,33 @@ async function isReady(port: number): Promise<boolean> {
   }
 }
 
-const patience = { timeout: 60_000, interval: 50 };
+const retryBudget = { timeout: 60_000, interval: 50 };
 
 test('two hosts of two nodes: no key twice on one, a node that is killed comes back, SIGTERM stops all', async () => {
   const { file, clients, http } = await configuration(['h1', 'h1', 'h2', 'h2']);
   const one = new Host('--config', file, '--nodes', 'n1,n2');
   const two = new Host('--config', file, '--nodes', 'n3, n4');
-  for (const port of http) await expect.poll(() => isReady(port), patience).toBe(true);
+  for (const port of http) await expect.poll(() => isReady(port), retryBudget).toBe(true);
 
   const { topology, keyValue, channel } = clientsOf(clients[0] as string);
   for (let i = 0; i < 20; i++) {
     const { replicas } = await topology.locate({ key: { key: Buffer.from(`k${i}`) } });
-    const homes = replicas.filter(({ home }) => home).map(({ nodeId }) => nodeId);
-    expect(homes.filter((id) => id === 'n1' || id === 'n2')).toHaveLength(1);
+    const primaries = replicas.filter(({ home: replica }) => replica).map(({ nodeId }) => nodeId);
+    expect(primaries.filter((id) => id === 'n1' || id === 'n2')).toHaveLength(1);
   }
 
   const pid = processOf(one, 'n2') as number;
   process.kill(pid, 'SIGKILL');
   await expect
-    .poll(() => one.output, patience)
+    .poll(() => one.output, retryBudget)
     .toContain('n2 has ended (signal SIGKILL); it is started again');
-  await expect.poll(() => processOf(one, 'n2'), patience).toBeDefined();
+  await expect.poll(() => processOf(one, 'n2'), retryBudget).toBeDefined();
   expect(processOf(one, 'n2')).not.toBe(pid);
-  await expect.poll(() => isReady(http[1] as number), patience).toBe(true);
+  await expect.poll(() => isReady(http[1] as number), retryBudget).toBe(true);
   // Until n1 sees it again, too.
   const put = { key: { key: Buffer.from('k') }, value: { data: Buffer.from('v') } };
   const report = async (): Promise<number> => (await keyValue.put(put)).report?.acked ?? 0;
-  await expect.poll(() => report().catch(() => 0), patience).toBe(2);
+  await expect.poll(() => report().catch(() => 0), retryBudget).toBe(2);
   channel.close();
 
   expect(await Promise.all([one.end('SIGTERM'), two.end('SIGTERM')])).toEqual([0, 0]);
@@ -121,21 +121,21 @@ test('two hosts of two nodes: no key twice on one, a node that is killed comes b
 
 test('what cannot be is refused before anything starts', async () => {
   const { file } = await configuration(['h1', 'h2']);
-  const refused = async (...args: string[]): Promise<string> => {
+  const rejected = async (...args: string[]): Promise<string> => {
     const host = new Host('--config', file, ...args);
     expect(await host.ended).toBe(2);
     return host.output;
   };
-  expect(await refused('--nodes', 'n1,n2')).toContain('must share a zone');
-  expect(await refused('--nodes', 'n1,n1')).toContain('name each node once');
-  expect(await refused('--nodes', 'n1', '--node', 'n1')).toContain('choose one');
-  expect(await refused('--nodes', 'n9')).toContain('n9');
+  expect(await rejected('--nodes', 'n1,n2')).toContain('must share a zone');
+  expect(await rejected('--nodes', 'n1,n1')).toContain('name each node once');
+  expect(await rejected('--nodes', 'n1', '--node', 'n1')).toContain('choose one');
+  expect(await rejected('--nodes', 'n9')).toContain('n9');
 });
 
 test('a host whose nodes cannot start ends with their exit code', async () => {
   const { file, http } = await configuration(['h1']);
   const first = new Host('--config', file, '--nodes', 'n1');
-  await expect.poll(() => isReady(http[0] as number), patience).toBe(true);
+  await expect.poll(() => isReady(http[0] as number), retryBudget).toBe(true);
   const second = new Host('--config', file, '--nodes', 'n1');
   expect(await second.ended).toBe(3);
   expect(second.output).toContain('is not started again');
@@ -147,7 +147,7 @@ test('a host says which node it had to kill, and ends with a failure', async () 
   const config = JSON.parse(readFileSync(file, 'utf8'));
   writeFileSync(file, JSON.stringify({ ...config, timeouts: { drain_ms: 100 } }));
   const host = new Host('--config', file, '--nodes', 'n1');
-  await expect.poll(() => isReady(http[0] as number), patience).toBe(true);
+  await expect.poll(() => isReady(http[0] as number), retryBudget).toBe(true);
   process.kill(processOf(host, 'n1') as number, 'SIGSTOP');
   expect(await host.end('SIGTERM')).toBe(1);
   expect(host.output).toContain('n1 did not stop in time and was killed');

@@ -66,21 +66,21 @@ async function exported(cluster: LocalNodes, name: string, bucketName = 'default
 }
 
 async function imported(cluster: LocalNodes, ...records: ExportedRecord[]): Promise<ImportResponse> {
-  const [answer] = await answersTo(cluster, { records });
-  return answer as ImportResponse;
+  const [response] = await respondsTo(cluster, { records });
+  return response as ImportResponse;
 }
 
-async function answersTo(
+async function respondsTo(
   cluster: LocalNodes,
   ...messages: Partial<ImportRequest>[]
 ): Promise<readonly ImportResponse[]> {
   async function* requests() {
     yield* messages;
   }
-  const answers: ImportResponse[] = [];
-  for await (const answer of first(cluster).clients.exports.import(requests())) answers.push(answer);
-  expect(answers).toHaveLength(messages.length);
-  return answers;
+  const responses: ImportResponse[] = [];
+  for await (const response of first(cluster).clients.exports.import(requests())) responses.push(response);
+  expect(responses).toHaveLength(messages.length);
+  return responses;
 }
 
 test('siblings, deletions and clocks come to another cluster, where a client resolves them', async () => {
@@ -198,13 +198,13 @@ test('a record that is larger than a message comes in pieces', async () => {
   const bytes = ExportedRecord.encode(record).finish();
   const half = Math.ceil(bytes.length / 2);
   const pieces = [{ piece: bytes.subarray(0, half), continues: true }, { piece: bytes.subarray(half) }];
-  const answers = await answersTo(to, ...pieces, { records: [await exported(from, 'raced')] });
-  expect(answers.map(({ merged, failures }) => [merged, failures])).toEqual([
+  const responses = await respondsTo(to, ...pieces, { records: [await exported(from, 'raced')] });
+  expect(responses.map(({ merged, failures }) => [merged, failures])).toEqual([
     [0, []],
     [1, []],
     [1, []],
   ]);
   expect(await textsOf(to, 'large')).toEqual(['x'.repeat(1_000)]);
   for (const wrong of [{}, { records: new Array(1_001).fill({}) }, { piece: Uint8Array.of(255) }])
-    await expect(answersTo(to, wrong)).rejects.toMatchObject({ code: 3 });
+    await expect(respondsTo(to, wrong)).rejects.toMatchObject({ code: 3 });
 });

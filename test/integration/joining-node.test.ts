@@ -4,7 +4,7 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import type { Config } from '../../src/config/config.ts';
 import { parseConfig } from '../../src/config/parse-config.ts';
 import { PeerReplica } from '../../src/coordinator/peer-replica.ts';
-import type { ForwardAnswer } from '../../src/coordinator/replica-client.ts';
+import type { ForwardResponse } from '../../src/coordinator/replica-client.ts';
 import { nodeId } from '../../src/core/identity.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
@@ -81,7 +81,7 @@ test('a set back node hands out dots: it is stopped by its peers before it opens
   nodes.pop();
 
   const opened: string[] = [];
-  const refuse = async (): Promise<never> => {
+  const reject = async (): Promise<never> => {
     opened.push('client port');
     throw new Error('opened');
   };
@@ -89,7 +89,7 @@ test('a set back node hands out dots: it is stopped by its peers before it opens
     network,
     log: silentLogger(),
     openEngine: async () => snapshot,
-    openClientPort: refuse,
+    openClientPort: reject,
   });
   await expect(starting).rejects.toMatchObject({ name: 'EngineError', code: 'set-back' });
   expect(opened).toEqual([]);
@@ -114,7 +114,7 @@ test('a set back node hands out dots: what peers pass on is refused until all ha
     },
   });
   const bytes = Operation.encode(operation).finish();
-  const forward = (): Promise<ForwardAnswer> =>
+  const forward = (): Promise<ForwardResponse> =>
     new Promise((resolve) =>
       new PeerReplica(nodeId('n1'), n2.peers.link(nodeId('n1'))).forward(bytes, 2_000, resolve, 1),
     );

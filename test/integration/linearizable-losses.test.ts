@@ -12,7 +12,7 @@ import { failureOf } from '../support/grpc/client-port.ts';
 import { type LocalNode, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
-const patience = { timeout: 60_000, interval: 50 };
+const retryBudget = { timeout: 60_000, interval: 50 };
 const buckets = [{ name: 'locks', conflict_policy: 'linearizable' }];
 const keys = Array.from({ length: 40 }, (_, number) => ({ bucket: 'locks', key: Buffer.from(`k${number}`) }));
 const value = { data: Buffer.from('v'), contentType: '', metadata: {} };
@@ -28,14 +28,14 @@ test('two of three nodes are replaced, and a fourth comes, when keys of one part
   // Others lead its partitions now, in later rounds, and write some of the keys again.
   for (let index = 0; index < keys.length; index += 2) {
     const key = keys[index] as (typeof keys)[number];
-    const { revision = 0 } = await vi.waitFor(() => n2.clients.keyValue.put({ key, value }), patience);
+    const { revision = 0 } = await vi.waitFor(() => n2.clients.keyValue.put({ key, value }), retryBudget);
     revisions[index] = revision;
   }
   await n2.node.stop({ deadlineMs: 0 });
 
   const { cluster: service, keyValue } = n3.clients;
   const lost = ['n1', 'n2'];
-  await vi.waitFor(() => service.recoverCluster({ lost, confirm: 'local' }), patience);
+  await vi.waitFor(() => service.recoverCluster({ lost, confirm: 'local' }), retryBudget);
   const joining = ['n4', 'n5'].map((id) => cluster.join(id));
   const replace = [
     { oldId: 'n1', newId: 'n4' },
@@ -44,13 +44,13 @@ test('two of three nodes are replaced, and a fourth comes, when keys of one part
   await vi.waitFor(async () => {
     const { plan } = await service.planChange({ replace, lost });
     await service.applyChange({ planId: plan?.id ?? '' });
-  }, patience);
+  }, retryBudget);
   await Promise.all(joining);
   for (const [index, key] of keys.entries()) {
-    const read = await vi.waitFor(() => keyValue.get({ key }), patience);
+    const read = await vi.waitFor(() => keyValue.get({ key }), retryBudget);
     expect(read).toMatchObject({ state: 1, revision: revisions[index] });
     if (index % 3 > 0) continue;
-    const { revision = 0 } = await vi.waitFor(() => keyValue.put({ key, value }), patience);
+    const { revision = 0 } = await vi.waitFor(() => keyValue.put({ key, value }), retryBudget);
     // Greater than all that the lost nodes may have given.
     expect(revision / 2 ** 26).toBeGreaterThan(2 ** 18);
     revisions[index] = revision;
@@ -60,10 +60,10 @@ test('two of three nodes are replaced, and a fourth comes, when keys of one part
   await vi.waitFor(async () => {
     const { plan } = await service.planChange({ add: ['n6'] });
     await service.applyChange({ planId: plan?.id ?? '' });
-  }, patience);
+  }, retryBudget);
   const { clients } = await sixth;
   await expect
-    .poll(async () => (await service.getClusterStatus({})).status?.change?.step ?? 0, patience)
+    .poll(async () => (await service.getClusterStatus({})).status?.change?.step ?? 0, retryBudget)
     .toBe(0);
   for (const [index, key] of keys.entries())
     expect(await clients.keyValue.get({ key })).toMatchObject({ state: 1, revision: revisions[index] });
@@ -85,7 +85,7 @@ test('two of three nodes come back with empty disks', async () => {
   expect(failure).toMatchObject({ code: 14, detail: { reason: 1, writeOutcome: 1 } });
 
   const service = createClient(ClusterServiceDefinition, n1.channel);
-  await vi.waitFor(() => service.recoverCluster({ lost: [], confirm: 'test' }), patience);
-  const { revision = 0 } = await vi.waitFor(() => n2.keyValue.put({ key, value }), patience);
+  await vi.waitFor(() => service.recoverCluster({ lost: [], confirm: 'test' }), retryBudget);
+  const { revision = 0 } = await vi.waitFor(() => n2.keyValue.put({ key, value }), retryBudget);
   expect(revision / 2 ** 26).toBeGreaterThan(2 ** 18);
 });

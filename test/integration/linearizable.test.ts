@@ -105,9 +105,9 @@ test('a running total counts once, however often and wherever it is sent', async
     });
   const { writerId = Buffer.alloc(0), value: before } = await send(a, Buffer.alloc(0), 0, '0');
   expect(before).toMatchObject({ count: '0' });
-  const answers = await Promise.all([a, b, c, a, b, c].map((node) => send(node, writerId, 1, '5')));
-  expect(answers.map((answer) => answer.value?.count)).toEqual(Array.from({ length: 6 }, () => '5'));
-  expect(answers.filter(({ report }) => report?.replayed !== true)).toHaveLength(1);
+  const responses = await Promise.all([a, b, c, a, b, c].map((node) => send(node, writerId, 1, '5')));
+  expect(responses.map((response) => response.value?.count)).toEqual(Array.from({ length: 6 }, () => '5'));
+  expect(responses.filter(({ report }) => report?.replayed !== true)).toHaveLength(1);
   // It has taken back what its second call had added.
   await send(b, writerId, 2, '9');
   expect(await send(c, writerId, 3, '6')).toMatchObject({

@@ -12,7 +12,7 @@ import { clientsOf } from '../support/grpc/client-port.ts';
 const main = fileURLToPath(new URL('../../src/main.ts', import.meta.url));
 const folder = mkdtempSync(join(tmpdir(), 'kindred-log-reader-'));
 const processes: ChildProcess[] = [];
-const patience = { timeout: 60_000, interval: 50 };
+const retryBudget = { timeout: 60_000, interval: 50 };
 
 afterEach(async () => {
   for (const child of processes.splice(0)) {
@@ -45,7 +45,7 @@ class LogReader {
   }
 
   /** Leaves the pipe full, as a reader does that stands still. */
-  standStill(): void {
+  stall(): void {
     for (const chunk of ['x'.repeat(4096), 'x']) untilNothingMoves(() => writeSync(this.#fd, chunk));
   }
 
@@ -107,21 +107,21 @@ test.each([
 ])('a log reader that is stuck, goes and comes back costs no service: %s', async (name, argumentsOf) => {
   const base = await freePortBase(1);
   const reader = new LogReader(name);
-  reader.standStill();
+  reader.stall();
   const args = argumentsOf(`n1@127.0.0.1:${base}:${base + 100}:${base + 200}`, base);
   if (args[0] === 'server') args.push('--engine', 'memory');
   const child = reader.start([...args, ...warnOfTwo]);
   const ended = new Promise((resolve) => child.once('exit', (code, signal) => resolve(code ?? signal)));
-  await expect.poll(() => isReady(base + 200), patience).toBe(true);
-  await expect.poll(() => reader.read(), patience).toContain('serves clients');
+  await expect.poll(() => isReady(base + 200), retryBudget).toBe(true);
+  await expect.poll(() => reader.read(), retryBudget).toContain('serves clients');
 
   reader.leave();
   await putSiblings(base);
   expect(await isReady(base + 200)).toBe(true);
   reader.comeBack();
-  await expect.poll(() => reader.read(), patience).toContain('a key has 2 siblings');
+  await expect.poll(() => reader.read(), retryBudget).toContain('a key has 2 siblings');
 
-  reader.standStill();
+  reader.stall();
   // What a closed terminal sends to all that was started from it. With nohup, as here without a terminal, it means nothing:
   // otherwise SIGTERM would be the second signal, which ends the process at once and with another exit code.
   child.kill('SIGHUP');
@@ -139,11 +139,11 @@ test('a node whose parent ends unasked stops, and not with 0; it counts the log 
   );
   processes.push(child);
   const ended = new Promise((resolve) => child.once('exit', resolve));
-  await expect.poll(() => isReady(base + 200), patience).toBe(true);
+  await expect.poll(() => isReady(base + 200), retryBudget).toBe(true);
   child.send({ logLinesLost: 7 });
   const metrics = async (): Promise<string> =>
     await (await fetch(`http://127.0.0.1:${base + 200}/metrics`)).text();
-  await expect.poll(metrics, patience).toContain('kindred_log_lines_lost_total 7\n');
+  await expect.poll(metrics, retryBudget).toContain('kindred_log_lines_lost_total 7\n');
   child.disconnect();
   expect(await ended).toBe(1);
 });

@@ -66,25 +66,25 @@ test('it drops the records that it has copied, because their keys may be deleted
   await expect
     .poll(() => ids.every((id) => ids.every((other) => of(id).peers.isUp(nodeId(other)))))
     .toBe(true);
-  const homesOf = (key: Uint8Array) =>
+  const replicasOf = (key: Uint8Array) =>
     of('n1').layout.placementFor(2).homes(of('n1').records.place(key).partition);
   for (const key of keys) {
-    const [first, second] = homesOf(key).map(of) as [NodeParts, NodeParts];
+    const [first, second] = replicasOf(key).map(of) as [NodeParts, NodeParts];
     for (let wait = first.replica.prepare(); wait !== undefined; wait = first.replica.prepare()) await wait;
     const causality = { kind: 'blind', mode: 'overwrite' } as const;
     const intent = { value: key, causality, expiry: { kind: 'never' }, requestId: undefined } as const;
     const { outcome } = first.replica.coordinate(first.records.place(key), intent, {
       sync: true,
-      forgetDamaged: false,
+      forgetCorrupt: false,
     });
     if (outcome.kind !== 'written') throw new Error(outcome.kind);
-    await second.records.merge(key, outcome.bytes, { sync: true, restoreDamaged: false });
+    await second.records.merge(key, outcome.bytes, { sync: true, restoreCorrupt: false });
   }
   const { administration } = of('n1').reconfiguration;
   /** Keys that n2 does not own, and has a record of. */
   const foreign = () =>
     keys.filter(
-      (key) => !homesOf(key).includes(nodeId('n2')) && of('n2').records.readStored(key).kind === 'found',
+      (key) => !replicasOf(key).includes(nodeId('n2')) && of('n2').records.readStored(key).kind === 'found',
     );
 
   await expect

@@ -92,8 +92,8 @@ test('the first key with a group waits for the last member that reads formats up
   const earlier = await start(3, 3, 7);
   await expect.poll(() => first.peers.isUp(nodeId('n2')) && first.peers.isUp(nodeId('n3'))).toBe(true);
   const open = (): Promise<void> => first.groups.open(performance.now() + 300);
-  const refusal = { failure: { problem: expect.stringContaining('n3 has an earlier release') } };
-  await expect(open()).rejects.toMatchObject(refusal);
+  const rejection = { failure: { problem: expect.stringContaining('n3 has an earlier release') } };
+  await expect(open()).rejects.toMatchObject(rejection);
   expect(first.store.identity.format).toBeLessThan(8);
   nodes.pop();
   await earlier.peers.stop();

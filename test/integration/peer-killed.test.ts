@@ -58,7 +58,7 @@ function watch(port: number): { link: PeerLink; liveness: AccrualLiveness } {
       env,
       hello,
       hybridMicros: () => env.clock.wallMicros(),
-      onAnswer: (sample) => liveness.heartbeatAnswered('n2', sample),
+      onResponse: (sample) => liveness.heartbeatResponded('n2', sample),
       onOpen: () => liveness.channelOpened('n2', 'control'),
       onBroken: (reason) => liveness.channelBroken('n2', 'control', reason),
     },

@@ -182,10 +182,10 @@ async function codeOf(name: string, metadata: Metadata): Promise<number> {
     : request;
   const ending = new AbortController();
   try {
-    const answering = call(sent, { metadata, signal: ending.signal });
-    if (!responseStream) return await (answering as Promise<unknown>).then(() => 0);
-    for await (const answer of answering as AsyncIterable<Answer>) {
-      return (answer.results?.[0] ?? answer.failures?.[0] ?? answer).status?.code ?? 0;
+    const responding = call(sent, { metadata, signal: ending.signal });
+    if (!responseStream) return await (responding as Promise<unknown>).then(() => 0);
+    for await (const response of responding as AsyncIterable<Response>) {
+      return (response.results?.[0] ?? response.failures?.[0] ?? response).status?.code ?? 0;
     }
     return 0;
   } catch (error) {
@@ -196,9 +196,9 @@ async function codeOf(name: string, metadata: Metadata): Promise<number> {
   }
 }
 
-interface Answer {
-  readonly results?: readonly Answer[];
-  readonly failures?: readonly Answer[];
+interface Response {
+  readonly results?: readonly Response[];
+  readonly failures?: readonly Response[];
   readonly status?: { readonly code?: number };
 }
 

@@ -15,7 +15,7 @@ import { createLogger } from '../../src/observe/log.ts';
 import { ControlledEngine } from '../support/fakes/controlled-engine.ts';
 
 const ports = { n1: 7501, n2: 7502 };
-const patience = { timeout: 20_000, interval: 20 };
+const retryBudget = { timeout: 20_000, interval: 20 };
 
 /** Counts the streams that have ended, by channel and port. */
 class CountingNetwork extends MemoryNetwork {
@@ -78,7 +78,7 @@ async function start(network: CountingNetwork, id: Name, engine = new Controlled
 async function divided(): Promise<readonly [CountingNetwork, Started, Started]> {
   const network = new CountingNetwork({ env: systemEnv() });
   const [n1, n2] = [await start(network, 'n1'), await start(network, 'n2')];
-  await vi.waitUntil(() => n1.peers.isUp(nodeId('n2')) && n2.peers.isUp(nodeId('n1')), patience);
+  await vi.waitUntil(() => n1.peers.isUp(nodeId('n2')) && n2.peers.isUp(nodeId('n1')), retryBudget);
   for (const port of Object.values(ports)) network.silence(port, true);
   return [network, n1, n2];
 }
@@ -88,7 +88,7 @@ async function recover({ reconfiguration }: Started, lost: Name): Promise<void> 
     const { administration } = reconfiguration;
     const outcome = await administration.recover({ lost: [nodeId(lost)], confirm: 'test' });
     expect(outcome).toMatchObject({ kind: 'recovered' });
-  }, patience);
+  }, retryBudget);
 }
 
 /** `anew`: the streams from before are gone. */
@@ -103,18 +103,18 @@ test('a node that lives ends when it hears that it was declared lost, and does n
   const [network, n1, n2] = await divided();
   await recover(n1, 'n2');
   mend(network);
-  await vi.waitUntil(() => n2.failures.length > 0, patience);
+  await vi.waitUntil(() => n2.failures.length > 0, retryBudget);
   expect([n1.failures, n2.failures]).toEqual([[], ['left-behind']]);
   await n2.peers.stop();
   await expect(start(network, 'n2', await n2.engine.copy())).rejects.toMatchObject({ code: 'removed' });
 });
 
 /** Resolves when n2 has asked n1 for its map, and n1 has refused it several times since. */
-async function refusedAgain(network: CountingNetwork): Promise<void> {
-  await vi.waitUntil(() => network.ended.includes('joining 7501'), patience);
-  const refusals = (): number => network.ended.filter((end) => end === 'control 7501').length;
-  const before = refusals();
-  await vi.waitUntil(() => refusals() > before + 1, patience);
+async function rejectedAgain(network: CountingNetwork): Promise<void> {
+  await vi.waitUntil(() => network.ended.includes('joining 7501'), retryBudget);
+  const rejections = (): number => network.ended.filter((end) => end === 'control 7501').length;
+  const before = rejections();
+  await vi.waitUntil(() => rejections() > before + 1, retryBudget);
 }
 
 test('a node that was declared lost does not come back empty because it could not ask for the map that says so', async () => {
@@ -122,9 +122,9 @@ test('a node that was declared lost does not come back empty because it could no
   await recover(n1, 'n2');
   network.tellsMaps = false;
   mend(network, { anew: true });
-  await refusedAgain(network);
+  await rejectedAgain(network);
   network.tellsMaps = true;
-  await vi.waitUntil(() => n2.failures.length > 0, patience);
+  await vi.waitUntil(() => n2.failures.length > 0, retryBudget);
   expect(n2.failures).toEqual(['left-behind']);
 });
 
@@ -134,9 +134,9 @@ test('nor because it was refused once more while its disk took that map', async 
   n2.engine.hold();
   onTestFinished(() => n2.engine.release());
   mend(network, { anew: true });
-  await refusedAgain(network);
+  await rejectedAgain(network);
   n2.engine.release();
-  await vi.waitUntil(() => n2.failures.length > 0, patience);
+  await vi.waitUntil(() => n2.failures.length > 0, retryBudget);
   expect(n2.failures).toEqual(['left-behind']);
 });
 
@@ -151,11 +151,11 @@ test('two parts that have declared each other lost refuse each other, and neithe
   const maps = [n1, n2].map(({ layout }) => layout.map);
   expect(maps.map(({ number }) => number)).toEqual([2_000_000, 2_000_001]);
   mend(network);
-  await vi.waitUntil(() => [n1, n2].every(({ logged }) => logged().includes('do not talk')), patience);
+  await vi.waitUntil(() => [n1, n2].every(({ logged }) => logged().includes('do not talk')), retryBudget);
   network.ended.length = 0;
   // Each has heard what the other one thinks of it, and n1 has been told the newer map.
   const heard = ['control 7501', 'control 7502', 'joining 7502'];
-  await vi.waitUntil(() => heard.every((end) => network.ended.includes(end)), patience);
+  await vi.waitUntil(() => heard.every((end) => network.ended.includes(end)), retryBudget);
   expect([n1, n2].map(({ layout }) => layout.map)).toEqual(maps);
   expect([n1.failures, n2.failures]).toEqual([[], []]);
 });

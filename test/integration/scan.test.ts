@@ -40,13 +40,13 @@ async function put(bucket: string, keys: readonly string[]): Promise<void> {
 }
 
 async function scan(request: Request, through = 0): Promise<readonly ScanResponse[]> {
-  const answers: ScanResponse[] = [];
-  for await (const answer of node(through).scan(request)) answers.push(answer);
-  return answers;
+  const responses: ScanResponse[] = [];
+  for await (const response of node(through).scan(request)) responses.push(response);
+  return responses;
 }
 
-function keysOf(answers: readonly ScanResponse[]): string[] {
-  return answers.flatMap(({ rows }) => rows.map(({ key }) => Buffer.from(key?.key ?? []).toString()));
+function keysOf(responses: readonly ScanResponse[]): string[] {
+  return responses.flatMap(({ rows }) => rows.map(({ key }) => Buffer.from(key?.key ?? []).toString()));
 }
 
 const names = (count: number, prefix = 'k'): string[] =>
@@ -58,9 +58,9 @@ test.each(['rows', 'last', 'locks', 'single'])('all keys of a bucket are rows, o
   await node(0).delete({ key: { bucket, key: Buffer.from('k7') } });
   const left = keys.filter((key) => key !== 'k7').sort();
   for (const through of [0, 1, 2]) {
-    const answers = await scan({ range: { bucket } }, through);
-    expect(keysOf(answers).sort()).toEqual(left);
-    expect(answers.at(-1)).toMatchObject({ done: true, progress: { fraction: 1, rows: 299 } });
+    const responses = await scan({ range: { bucket } }, through);
+    expect(keysOf(responses).sort()).toEqual(left);
+    expect(responses.at(-1)).toMatchObject({ done: true, progress: { fraction: 1, rows: 299 } });
   }
   const counted = await scan({ range: { bucket }, content: Content.CONTENT_COUNT });
   expect(keysOf(counted)).toEqual([]);
@@ -75,7 +75,7 @@ test('with versions a row has what Get answers', async () => {
   for (const bucket of ['rows', 'locks']) {
     const level = levels[bucket] as ConsistencyLevel;
     const request = { range: { bucket, prefix: Buffer.from('v/') }, content: Content.CONTENT_VERSIONS };
-    const rows = (await scan(request)).flatMap((answer) => answer.rows);
+    const rows = (await scan(request)).flatMap((response) => response.rows);
     expect(rows).toHaveLength(bucket === 'rows' ? 3 : 1);
     for (const { key, result } of rows) {
       const options = { strength: { $case: 'consistency', value: level } } as const;
@@ -101,9 +101,9 @@ test('bounds, and a limit; the token of any message goes on through every node',
   const found: string[] = [];
   let resumeToken: Uint8Array = new Uint8Array();
   for (let through = 0; ; through++) {
-    const answers = await scan({ range, limit: 7, resumeToken }, through);
-    found.push(...keysOf(answers));
-    const last = answers.at(-1) as ScanResponse;
+    const responses = await scan({ range, limit: 7, resumeToken }, through);
+    found.push(...keysOf(responses));
+    const last = responses.at(-1) as ScanResponse;
     expect(last.progress?.rows).toBe(found.length);
     resumeToken = last.resumeToken;
     if (last.done) break;
@@ -125,10 +125,10 @@ test('a group is read backwards in pieces, through any node, and its tokens go i
   const found: string[] = [];
   let resumeToken: Uint8Array = new Uint8Array();
   for (let through = 0; ; through++) {
-    const answers = await scan({ ...request, limit: 7, resumeToken }, through);
-    for (const { rows } of answers)
+    const responses = await scan({ ...request, limit: 7, resumeToken }, through);
+    for (const { rows } of responses)
       found.push(...rows.map(({ key }) => Buffer.from(key?.groupKey ?? []).toString()));
-    const last = answers.at(-1) as ScanResponse;
+    const last = responses.at(-1) as ScanResponse;
     resumeToken = last.resumeToken;
     if (last.done) break;
   }
@@ -162,11 +162,11 @@ test('each group of a bucket is a row, once, in pieces and through any node', as
   let resumeToken: Uint8Array = new Uint8Array();
   for (let through = 0; ; through++) {
     const request = { range: { bucket: 'single' }, content: Content.CONTENT_GROUPS, limit: 7, resumeToken };
-    const answers = await scan(request, through);
-    const rows = answers.flatMap((answer) => answer.rows);
+    const responses = await scan(request, through);
+    const rows = responses.flatMap((response) => response.rows);
     expect(rows.every((row) => row.key?.key.length === 0 && row.key.groupKey?.length === 0)).toBe(true);
     found.push(...rows.map((row) => Buffer.from(row.key?.group ?? []).toString()));
-    const last = answers.at(-1) as ScanResponse;
+    const last = responses.at(-1) as ScanResponse;
     resumeToken = last.resumeToken;
     if (last.done) break;
   }
@@ -178,12 +178,12 @@ test('each group of a bucket is a row, once, in pieces and through any node', as
 
 test('a token of another scan is refused, and what belongs to one key', async () => {
   const [{ resumeToken }] = (await scan({ range: { bucket: 'rows' }, limit: 1 })) as [ScanResponse];
-  const refusals: readonly [Partial<ScanRequest>, number, string][] = [
+  const rejections: readonly [Partial<ScanRequest>, number, string][] = [
     [{ resumeToken, content: Content.CONTENT_VERSIONS }, 29, 'resume_token'],
     [{ resumeToken: Buffer.from('no token') }, 29, 'resume_token'],
     [{ content: 9 as Content }, 21, 'content'],
   ];
-  for (const [request, reason, field] of refusals) {
+  for (const [request, reason, field] of rejections) {
     const failure = await failureOf((options) => drain({ range: { bucket: 'rows' }, ...request }, options));
     expect(failure).toMatchObject({ code: 3, detail: { reason, field } });
   }
@@ -208,7 +208,7 @@ test.each(['rows', 'last', 'locks'])('keys of a group live together, in order: %
 
   const found = async (request: Request): Promise<string[]> => {
     const rows = (await scan({ ...request, range: { bucket, ...request.range } }, 2)).flatMap(
-      (answer) => answer.rows,
+      (response) => response.rows,
     );
     return rows.map((row) => Buffer.from(row.key?.groupKey ?? row.key?.key ?? []).toString());
   };

@@ -142,16 +142,16 @@ test('a watch of one key hears of nothing else, and goes on through another node
 
 test('requests that make no sense are refused with the field', async () => {
   const client = createClient(WatchServiceDefinition, nodeAt(0).clients.channel);
-  const refused = async (request: Partial<WatchRequest>): Promise<string> =>
+  const rejected = async (request: Partial<WatchRequest>): Promise<string> =>
     (
       await failureOf(async (options) => {
         for await (const _ of client.watch(request, options)) return;
       })
     ).details;
-  expect(await refused({})).toContain('target: is required');
-  expect(await refused({ target: everything('nowhere') })).toContain('no bucket "nowhere"');
-  expect(await refused({ target: everything('shop', 'a'.repeat(1_025)) })).toContain('range.prefix');
-  expect(await refused({ target: everything('shop'), resumeToken: bytes('x') })).toContain('resume_token');
+  expect(await rejected({})).toContain('target: is required');
+  expect(await rejected({ target: everything('nowhere') })).toContain('no bucket "nowhere"');
+  expect(await rejected({ target: everything('shop', 'a'.repeat(1_025)) })).toContain('range.prefix');
+  expect(await rejected({ target: everything('shop'), resumeToken: bytes('x') })).toContain('resume_token');
 });
 
 test('a watch that cannot go on tells a gap, and then all that exists', async () => {
@@ -203,8 +203,8 @@ test('a node that stops ends its watches, and one that followed it goes on at an
   const following = new Watching(nodeAt(0), { target: everything('shop'), includeCurrent: true });
   await following.has(({ synced }) => synced);
   // The token names this node, and one more for the keys that it has no copy of.
-  const homes = following.messages.at(-1)?.resumeToken ?? bytes('');
-  const followed = cluster.nodes.slice(1).find(({ id }) => Buffer.from(homes).includes(id)) as LocalNode;
+  const replicas = following.messages.at(-1)?.resumeToken ?? bytes('');
+  const followed = cluster.nodes.slice(1).find(({ id }) => Buffer.from(replicas).includes(id)) as LocalNode;
   const through = new Watching(followed, { target: everything('shop') });
   await through.has(({ synced }) => synced);
   // Comparisons have to tell where it could go on.

@@ -111,8 +111,8 @@ export class MembershipNode {
       {
         env,
         board: this.gossip.verdicts,
-        askToProbe: (node, helpers) => {
-          for (const helper of helpers) this.#heartbeats.get(helper)?.askToProbe([node]);
+        askToProbe: (node, probers) => {
+          for (const prober of probers) this.#heartbeats.get(prober)?.askToProbe([node]);
         },
       },
       {
@@ -178,7 +178,7 @@ export class MembershipNode {
         onProbed: (results) => {
           for (const { nodeId, reachable } of results) this.liveness.probed(nodeId, peer, reachable);
         },
-        onAnswer: (sample) => this.liveness.heartbeatAnswered(peer, sample),
+        onResponse: (sample) => this.liveness.heartbeatResponded(peer, sample),
         onOpen: () => {
           this.liveness.channelOpened(peer, 'control');
           this.liveness.channelOpened(peer, 'data');

@@ -3,13 +3,13 @@
  * is: one that is outdated begins anew with an empty disk, and one that was set back takes another id.
  */
 
-import type { GreetingStore, StoreProcess } from '../../src/core/membership/store-process.ts';
+import type { HandshakeStore, StoreProcess } from '../../src/core/membership/store-process.ts';
 import { stillHolds } from '../../src/core/repair/peer-exchanges.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { CollectionRules } from './collection-rules.ts';
 import { type Disk, isEarlier, type Node, names, pair } from './collection-stores.ts';
 
-export interface StoreGreetingsDependencies {
+export interface StoreHandshakesDependencies {
   readonly nodes: readonly Node[];
   readonly random: SeededRandom;
   readonly rules: CollectionRules;
@@ -19,15 +19,15 @@ export interface StoreGreetingsDependencies {
   readonly onStart: (node: Node) => void;
 }
 
-export class StoreGreetings {
+export class StoreHandshakes {
   /** How often a store was found to be outdated. */
   outdated = 0;
-  readonly #deps: StoreGreetingsDependencies;
+  readonly #deps: StoreHandshakesDependencies;
   readonly #cut = new Set<string>();
   #ids = 100;
   #generations = 0;
 
-  constructor(dependencies: StoreGreetingsDependencies) {
+  constructor(dependencies: StoreHandshakesDependencies) {
     this.#deps = dependencies;
   }
 
@@ -83,18 +83,18 @@ export class StoreGreetings {
     node.process = this.newProcess(node.disk);
     let latestMs = 0;
     for (const [peer, kept] of node.disk.comparisons) {
-      const last = kept.ripening.at(-1) ?? kept.relied.at(-1);
+      const last = kept.maturing.at(-1) ?? kept.relied.at(-1);
       if (last !== undefined) {
         node.latest.set(peer, last);
         node.heard.set(peer, { process: last.process, mark: last.peerMark });
       }
-      for (const each of kept.ripening) latestMs = Math.max(latestMs, each.endedAtMs, each.ownMarkAtMs);
+      for (const each of kept.maturing) latestMs = Math.max(latestMs, each.endedAtMs, each.ownMarkAtMs);
       for (const each of kept.relied) latestMs = Math.max(latestMs, each.reliedAtMs);
     }
     node.disk.runningMs = Math.max(node.disk.runningMs - this.#deps.random.below(20), latestMs);
   }
 
-  #greeting(node: Node): GreetingStore {
+  #handshake(node: Node): HandshakeStore {
     const { former } = node.disk;
     return { ...node.process, formerReplicaId: former?.replicaId ?? 0, formerMark: former?.mark ?? 0 };
   }
@@ -103,7 +103,7 @@ export class StoreGreetings {
   talk(one: Node, other: Node): boolean {
     if (!this.runs(one) || !this.runs(other) || this.#cut.has(pair(one, other))) return false;
     if (!one.friends.has(other.index) || !other.friends.has(one.index)) {
-      if (!this.#judge(one, other) || !this.#judge(other, one)) return false;
+      if (!this.#check(one, other) || !this.#check(other, one)) return false;
       one.friends.add(other.index);
       other.friends.add(one.index);
       for (const node of [one, other]) {
@@ -117,37 +117,37 @@ export class StoreGreetings {
   }
 
   /** What `judge` makes of the greeting of `node`: false if it is refused, and what becomes of it then. */
-  #judge(judge: Node, node: Node): boolean {
-    const greeting = this.#greeting(node);
-    const relied = judge.disk.comparisons.get(node.index)?.relied.at(-1);
+  #check(check: Node, node: Node): boolean {
+    const handshake = this.#handshake(node);
+    const relied = check.disk.comparisons.get(node.index)?.relied.at(-1);
     const ofNode = relied === undefined ? undefined : { process: relied.process, mark: relied.peerMark };
-    if (this.#deps.rules.outdated(greeting, (id) => judge.disk.fences.get(id), ofNode)) {
-      this.#deps.trace?.(`${names[judge.index]} finds ${names[node.index]} outdated: it comes back empty`);
+    if (this.#deps.rules.outdated(handshake, (id) => check.disk.fences.get(id), ofNode)) {
+      this.#deps.trace?.(`${names[check.index]} finds ${names[node.index]} outdated: it comes back empty`);
       this.outdated++;
       node.disk = this.emptyDisk();
       node.older = [];
       this.start(node);
       return false;
     }
-    const heard = judge.heard.get(node.index);
-    const known = judge.disk.comparisons.get(node.index)?.ripening.at(-1);
+    const heard = check.heard.get(node.index);
+    const known = check.disk.comparisons.get(node.index)?.maturing.at(-1);
     const isSetBack =
-      (heard !== undefined && isEarlier(greeting, heard.process, heard.mark)) ||
-      (known !== undefined && isEarlier(greeting, known.process, known.peerMark));
+      (heard !== undefined && isEarlier(handshake, heard.process, heard.mark)) ||
+      (known !== undefined && isEarlier(handshake, known.process, known.peerMark));
     if (isSetBack) {
-      this.#deps.trace?.(`${names[judge.index]} finds ${names[node.index]} set back: it takes another id`);
+      this.#deps.trace?.(`${names[check.index]} finds ${names[node.index]} set back: it takes another id`);
       this.takeNewId(node);
       this.start(node);
       return false;
     }
-    const latest = judge.latest.get(node.index);
+    const latest = check.latest.get(node.index);
     const { stillValid } = this.#deps.rules;
-    if (latest !== undefined && !stillHolds(latest, greeting)) {
-      const asKept = { ripening: [{ ...latest, ownMark: 0, ownMarkAtMs: 0 }], relied: [] };
-      if (stillValid(asKept, greeting).ripening.length === 0) judge.latest.delete(node.index);
+    if (latest !== undefined && !stillHolds(latest, handshake)) {
+      const asKept = { maturing: [{ ...latest, ownMark: 0, ownMarkAtMs: 0 }], relied: [] };
+      if (stillValid(asKept, handshake).maturing.length === 0) check.latest.delete(node.index);
     }
-    const kept = judge.disk.comparisons.get(node.index);
-    if (kept !== undefined) judge.disk.comparisons.set(node.index, stillValid(kept, greeting));
+    const kept = check.disk.comparisons.get(node.index);
+    if (kept !== undefined) check.disk.comparisons.set(node.index, stillValid(kept, handshake));
     return true;
   }
 

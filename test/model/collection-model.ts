@@ -15,16 +15,16 @@ import { receiveRecord } from '../../src/core/causality/request-memory.ts';
 import { replicaId } from '../../src/core/identity.ts';
 import {
   collectableBefore,
-  noComparisons,
+  noExchanges,
   relyOn,
-  settledComparison,
+  settledExchange,
   withEnded,
   withOwnMark,
 } from '../../src/core/repair/peer-exchanges.ts';
 import { stricterFence } from '../../src/core/repair/store-fence.ts';
 import { type Death, deathOf, type TombstoneTimes } from '../../src/core/repair/tombstone.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
-import { StoreGreetings } from './collection-handshakes.ts';
+import { StoreHandshakes } from './collection-handshakes.ts';
 import type { CollectionRules } from './collection-rules.ts';
 import {
   type Compared,
@@ -64,10 +64,10 @@ class Model {
   readonly #rules: CollectionRules;
   readonly #trace: Trace | undefined;
   readonly #nodes: Node[] = [];
-  readonly #greetings: StoreGreetings;
+  readonly #handshakes: StoreHandshakes;
   readonly #deleted = new DeletedValues();
   #messages: Message[] = [];
-  #comparisons: Compared[] = [];
+  #exchanges: Compared[] = [];
   #nowMs = 10_000;
   #forgetter: number | undefined;
   #violation: CollectionViolation | undefined;
@@ -77,18 +77,18 @@ class Model {
     this.#random = new SeededRandom(seed);
     this.#rules = rules;
     this.#trace = trace;
-    this.#greetings = new StoreGreetings({
+    this.#handshakes = new StoreHandshakes({
       nodes: this.#nodes,
       random: this.#random,
       rules,
       trace,
       nowMs: () => this.#nowMs,
       onStart: ({ index }) => {
-        this.#comparisons = this.#comparisons.filter(({ from, to }) => from !== index && to !== index);
+        this.#exchanges = this.#exchanges.filter(({ from, to }) => from !== index && to !== index);
       },
     });
     for (let index = 0; index < 3; index++) {
-      const disk = this.#greetings.emptyDisk();
+      const disk = this.#handshakes.emptyDisk();
       this.#nodes.push({
         index,
         disk,
@@ -96,7 +96,7 @@ class Model {
         up: true,
         stillUntilMs: 0,
         skewMs: 0,
-        process: this.#greetings.newProcess(disk),
+        process: this.#handshakes.newProcess(disk),
         friends: new Set(),
         latest: new Map(),
         heard: new Map(),
@@ -115,7 +115,7 @@ class Model {
       else this.#step();
     }
     if (this.#violation === undefined) this.#end();
-    return { violation: this.#violation, collected: this.#collected, outdated: this.#greetings.outdated };
+    return { violation: this.#violation, collected: this.#collected, outdated: this.#handshakes.outdated };
   }
 
   #step(): void {
@@ -129,7 +129,7 @@ class Model {
     else if (dice < 83) this.#crash(this.#node());
     else if (dice < 90) this.#comeBack(this.#node());
     else if (dice < 94) this.#forget(this.#node());
-    else if (dice < 96) this.#standStill(this.#node());
+    else if (dice < 96) this.#stall(this.#node());
     else if (dice < 98) this.#jump(this.#node());
     else this.#level();
   }
@@ -139,7 +139,7 @@ class Model {
   #pass(ms: number): void {
     this.#nowMs += ms;
     for (const node of this.#nodes) {
-      if (!this.#greetings.runs(node)) continue;
+      if (!this.#handshakes.runs(node)) continue;
       // A gap counts for a little at most (running-time.ts).
       node.disk.runningMs += Math.min(ms, graceMs / 4);
       node.disk.mark = Math.max(node.disk.mark + 1, this.#wallMs(node) * 1_000);
@@ -148,7 +148,7 @@ class Model {
       this.#advance(node);
       this.#collect(node);
       if (node.disk.record !== undefined) this.#adopt(node, node.disk.record);
-      for (const peer of this.#nodes) if (this.#random.percent(70)) this.#greetings.hear(node, peer);
+      for (const peer of this.#nodes) if (this.#random.percent(70)) this.#handshakes.hear(node, peer);
       // As the schedule of anti-entropy does it.
       if (this.#random.percent(25)) this.#compare(node, this.#node());
     }
@@ -158,7 +158,7 @@ class Model {
         return heldBy.up && (!this.#rules.dropsLateRepairs || this.#nowMs <= message.untilMs);
       return this.#nowMs <= message.untilMs;
     });
-    for (const each of [...this.#comparisons]) if (this.#random.percent(50)) this.#goOn(each);
+    for (const each of [...this.#exchanges]) if (this.#random.percent(50)) this.#goOn(each);
   }
 
   #wallMs(node: Node): number {
@@ -199,7 +199,7 @@ class Model {
     this.#store(node, merged);
   }
 
-  #judged<Result>(
+  #checked<Result>(
     node: Node,
     rule: (
       death: Death,
@@ -213,23 +213,23 @@ class Model {
     const counts = entry !== undefined && this.#rules.entryCounts(entry.digest, digestOf(record));
     const nowMs = this.#ageMs(node);
     const others = this.#nodes.filter((other) => other !== node).map(({ index }) => index);
-    const kept = others.map((index) => node.disk.comparisons.get(index) ?? noComparisons);
+    const kept = others.map((index) => node.disk.comparisons.get(index) ?? noExchanges);
     const times: TombstoneTimes = {
       arrivedAtMs: counts ? entry.atMs : undefined,
       confirmedBeforeMs: least(others.map((index) => node.latest.get(index)?.startedAtMs)),
       collectableBeforeMs: least(kept.map(collectableBefore)),
-      deletableBeforeMs: least(kept.map((each) => settledComparison(each, nowMs, graceMs)?.startedAtMs)),
+      deletableBeforeMs: least(kept.map((each) => settledExchange(each, nowMs, graceMs)?.startedAtMs)),
     };
     return rule(death, times, { graceMs, nowMicros: this.#wallMs(node) * 1_000, nowMs });
   }
 
-  #answer(node: Node): VersionedRecord | undefined {
-    return this.#judged(node, this.#rules.answersAbsent) ? undefined : node.disk.record;
+  #response(node: Node): VersionedRecord | undefined {
+    return this.#checked(node, this.#rules.responsesAbsent) ? undefined : node.disk.record;
   }
 
   #write(node: Node, isDeletion: boolean): void {
     if (
-      !this.#greetings.runs(node) ||
+      !this.#handshakes.runs(node) ||
       (this.#rules.waitsForJudges && node.disk.former !== undefined) ||
       node.unproven
     )
@@ -260,7 +260,7 @@ class Model {
     for (const peer of this.#nodes) {
       if (peer === node) continue;
       const receiverMark = markOf(node, peer);
-      if (this.#random.percent(50) && this.#greetings.talk(node, peer)) {
+      if (this.#random.percent(50) && this.#handshakes.talk(node, peer)) {
         this.#receive(peer, record);
         holders++;
         continue;
@@ -282,11 +282,11 @@ class Model {
     if (message === undefined) return;
     const node = this.#nodes[message.to] as Node;
     if (
-      !this.#greetings.runs(node) ||
-      (message.heldBy !== undefined && !this.#greetings.runs(message.heldBy))
+      !this.#handshakes.runs(node) ||
+      (message.heldBy !== undefined && !this.#handshakes.runs(message.heldBy))
     )
       return;
-    if (message.heldBy !== undefined && !this.#greetings.talk(message.heldBy, node)) return;
+    if (message.heldBy !== undefined && !this.#handshakes.talk(message.heldBy, node)) return;
     this.#messages.splice(index, 1);
     if (this.#rules.waitsForJudges && node.disk.former !== undefined) return;
     this.#receive(node, message.record);
@@ -294,19 +294,19 @@ class Model {
 
   /** A read at quorum, coordinated by `node`: merges two answers, shows them, and repairs. */
   #read(node: Node): void {
-    const others = this.#nodes.filter((other) => other !== node && this.#greetings.talk(node, other));
+    const others = this.#nodes.filter((other) => other !== node && this.#handshakes.talk(node, other));
     const peer = others[this.#random.below(others.length)];
     if (peer === undefined) return;
     const both = others.length === 2 && this.#random.percent(30) ? others : [node, peer];
-    const answers = both.map((each) => this.#answer(each));
+    const responses = both.map((each) => this.#response(each));
     let merged: VersionedRecord | undefined;
-    for (const answer of answers) {
+    for (const response of responses) {
       merged =
         merged === undefined
-          ? answer
-          : answer === undefined
+          ? response
+          : response === undefined
             ? merged
-            : mergeRecords(merged, answer, 'siblings');
+            : mergeRecords(merged, response, 'siblings');
     }
     if (merged === undefined) return;
     const revived = this.#deleted.revivedIn(merged);
@@ -316,17 +316,17 @@ class Model {
     }
     const still = this.#random.percent(20);
     for (const [at, each] of both.entries()) {
-      if (answers[at] === merged) continue;
+      if (responses[at] === merged) continue;
       this.#send(each.index, merged, still ? node : undefined);
     }
-    if (still) this.#standStill(node);
+    if (still) this.#stall(node);
   }
 
   #replay(node: Node): void {
     const hint = node.disk.hints[this.#random.below(node.disk.hints.length)];
     if (hint === undefined) return;
     const target = this.#nodes[hint.to] as Node;
-    if (!this.#greetings.talk(node, target)) return;
+    if (!this.#handshakes.talk(node, target)) return;
     node.disk.hints = node.disk.hints.filter((each) => each !== hint);
     if (this.#ageMs(node) - hint.keptAtMs > this.#rules.hintAgePart * graceMs) return;
     const { collectedMark, born } = target.disk;
@@ -336,9 +336,9 @@ class Model {
   // ---- Comparisons and collection ----
 
   #compare(from: Node, to: Node): void {
-    if (from === to || !this.#greetings.talk(from, to)) return;
-    if (this.#comparisons.some((each) => each.from === from.index && each.to === to.index)) return;
-    this.#comparisons.push({
+    if (from === to || !this.#handshakes.talk(from, to)) return;
+    if (this.#exchanges.some((each) => each.from === from.index && each.to === to.index)) return;
+    this.#exchanges.push({
       from: from.index,
       to: to.index,
       startedAtMs: this.#ageMs(from),
@@ -352,9 +352,9 @@ class Model {
     const from = this.#nodes[compared.from] as Node;
     const to = this.#nodes[compared.to] as Node;
     const isOver = from.process !== compared.process || to.process !== compared.peerProcess;
-    if (isOver || !this.#greetings.talk(from, to)) {
+    if (isOver || !this.#handshakes.talk(from, to)) {
       if (isOver || this.#random.percent(30))
-        this.#comparisons = this.#comparisons.filter((each) => each !== compared);
+        this.#exchanges = this.#exchanges.filter((each) => each !== compared);
       return;
     }
     if (!compared.exchanged) {
@@ -362,8 +362,8 @@ class Model {
       compared.exchanged = true;
       if (this.#random.percent(60)) return;
     }
-    this.#comparisons = this.#comparisons.filter((each) => each !== compared);
-    const peerMark = this.#rules.marksComparisons ? ++to.disk.mark : to.process.openedAtMark;
+    this.#exchanges = this.#exchanges.filter((each) => each !== compared);
+    const peerMark = this.#rules.marksExchanges ? ++to.disk.mark : to.process.openedAtMark;
     const ended = {
       startedAtMs: compared.startedAtMs,
       endedAtMs: this.#ageMs(from),
@@ -371,20 +371,20 @@ class Model {
       peerMark,
     };
     from.latest.set(to.index, ended);
-    const kept = from.disk.comparisons.get(to.index) ?? noComparisons;
+    const kept = from.disk.comparisons.get(to.index) ?? noExchanges;
     from.disk.comparisons.set(to.index, withEnded(kept, ended, graceMs));
   }
 
   /** As src/repair/anti-entropy/key-repair.ts does it. */
   #exchange(from: Node, to: Node): void {
     const isListed = (node: Node): boolean =>
-      node.disk.record !== undefined && !this.#judged(node, this.#rules.leavesOut);
+      node.disk.record !== undefined && !this.#checked(node, this.#rules.leavesOut);
     const same =
       from.disk.record !== undefined &&
       to.disk.record !== undefined &&
       digestOf(from.disk.record) === digestOf(to.disk.record);
     if (same || (!isListed(from) && !isListed(to))) return;
-    const theirs = this.#answer(to);
+    const theirs = this.#response(to);
     if (theirs === undefined && !isListed(from)) return;
     if (theirs !== undefined) this.#receive(from, theirs);
     if (from.disk.record !== undefined) this.#receive(to, from.disk.record);
@@ -394,21 +394,21 @@ class Model {
     const nowMs = this.#ageMs(node);
     for (const [peer, before] of node.disk.comparisons) {
       let kept = withOwnMark(before, node.disk.mark, nowMs, graceMs);
-      const ripe = this.#rules.ripe(kept, nowMs, graceMs);
-      if (ripe !== undefined) {
-        const { replicaId: id } = ripe.process;
-        const fence = stricterFence(node.disk.fences.get(id), { process: ripe.process, mark: ripe.peerMark });
+      const mature = this.#rules.mature(kept, nowMs, graceMs);
+      if (mature !== undefined) {
+        const { replicaId: id } = mature.process;
+        const fence = stricterFence(node.disk.fences.get(id), { process: mature.process, mark: mature.peerMark });
         node.disk.fences.set(id, fence);
-        kept = relyOn(kept, ripe, nowMs, graceMs);
+        kept = relyOn(kept, mature, nowMs, graceMs);
       }
       node.disk.comparisons.set(peer, kept);
     }
   }
 
   #collect(node: Node): void {
-    if (!this.#judged(node, this.#rules.mayDelete)) return;
+    if (!this.#checked(node, this.#rules.mayDelete)) return;
     for (const kept of node.disk.comparisons.values()) {
-      const settled = settledComparison(kept, this.#ageMs(node), graceMs);
+      const settled = settledExchange(kept, this.#ageMs(node), graceMs);
       node.disk.collectedMark = Math.max(node.disk.collectedMark, settled?.ownMark ?? 0);
     }
     this.#trace?.(`${this.#nowMs} ${names[node.index]} forgets the deletion`);
@@ -421,13 +421,13 @@ class Model {
 
   #crash(node: Node): void {
     node.up = false;
-    this.#comparisons = this.#comparisons.filter(({ from, to }) => from !== node.index && to !== node.index);
+    this.#exchanges = this.#exchanges.filter(({ from, to }) => from !== node.index && to !== node.index);
     this.#trace?.(`${this.#nowMs} ${names[node.index]} goes down`);
   }
 
   #comeBack(node: Node): void {
     if (node.up) return;
-    this.#greetings.start(node);
+    this.#handshakes.start(node);
     this.#trace?.(`${this.#nowMs} ${names[node.index]} is back`);
   }
 
@@ -437,20 +437,20 @@ class Model {
     const older = node.older[this.#random.below(Math.ceil(node.older.length / 2))];
     if (older === undefined || this.#random.percent(20)) {
       this.#trace?.(`${this.#nowMs} ${names[node.index]} loses its disk`);
-      node.disk = this.#greetings.emptyDisk();
+      node.disk = this.#handshakes.emptyDisk();
       node.older = [];
     } else {
       this.#trace?.(`${this.#nowMs} ${names[node.index]} comes back with an old disk`);
       node.disk = copyOf(older);
       node.unproven = true;
       // A copy of the files is found out at once; a snapshot of the volume only by those who know more of it.
-      if (this.#random.percent(50)) this.#greetings.takeNewId(node);
+      if (this.#random.percent(50)) this.#handshakes.takeNewId(node);
     }
-    this.#greetings.start(node);
+    this.#handshakes.start(node);
     if (this.#random.percent(50)) node.up = false;
   }
 
-  #standStill(node: Node): void {
+  #stall(node: Node): void {
     node.stillUntilMs =
       this.#nowMs + this.#random.below(this.#random.percent(40) ? 5 * graceMs : graceMs / 3);
   }
@@ -461,18 +461,18 @@ class Model {
   }
 
   #cutOrHeal(): void {
-    this.#greetings.cutOrHeal(this.#node(), this.#node());
+    this.#handshakes.cutOrHeal(this.#node(), this.#node());
   }
 
   /** All are up, and compare with all: what is left of a store that forgot is level again. */
   #level(): void {
-    this.#greetings.healAll();
+    this.#handshakes.healAll();
     for (const node of this.#nodes) {
       node.stillUntilMs = 0;
       if (!node.up) this.#comeBack(node);
     }
     // Greetings may end in a store that is outdated or set back, which greets again.
-    for (let round = 0; round < 6; round++) this.#eachPair((one, other) => this.#greetings.talk(one, other));
+    for (let round = 0; round < 6; round++) this.#eachPair((one, other) => this.#handshakes.talk(one, other));
     for (let round = 0; round < 3; round++) this.#eachPair((one, other) => this.#exchange(one, other));
     this.#forgetter = undefined;
   }

@@ -3,11 +3,11 @@
  * model that has never caught anything proves nothing, so every bug here must be found.
  */
 
-import type { GreetingStore } from '../../src/core/membership/store-process.ts';
+import type { HandshakeStore } from '../../src/core/membership/store-process.ts';
 import {
-  type PeerComparisons,
-  type RipeningComparison,
-  ripeComparison,
+  type PeerExchanges,
+  type MaturingExchange,
+  matureExchange,
   stillValid,
 } from '../../src/core/repair/peer-exchanges.ts';
 import { type Fence, isOutdated } from '../../src/core/repair/store-fence.ts';
@@ -23,23 +23,23 @@ import {
 
 /** What a replica answers, lists and deletes, whom it believes, and what it takes. */
 export interface CollectionRules {
-  readonly answersAbsent: (death: Death, times: TombstoneTimes, rules: TombstoneRules) => boolean;
+  readonly responsesAbsent: (death: Death, times: TombstoneTimes, rules: TombstoneRules) => boolean;
   readonly leavesOut: (death: Death, times: TombstoneTimes, rules: TombstoneRules) => boolean;
   readonly mayDelete: (death: Death, times: TombstoneTimes, rules: TombstoneRules) => boolean;
-  readonly ripe: (kept: PeerComparisons, nowMs: number, graceMs: number) => RipeningComparison | undefined;
+  readonly mature: (kept: PeerExchanges, nowMs: number, graceMs: number) => MaturingExchange | undefined;
   readonly outdated: (
-    store: GreetingStore,
+    store: HandshakeStore,
     fenceOf: (replicaId: number) => Fence | undefined,
     ofNode: Fence | undefined,
   ) => boolean;
-  readonly stillValid: (kept: PeerComparisons, store: GreetingStore) => PeerComparisons;
+  readonly stillValid: (kept: PeerExchanges, store: HandshakeStore) => PeerExchanges;
   readonly takesHint: (receiverMark: number, collectedMark: number, bornMark: number) => boolean;
   /** Hints grow too old, as a part of the grace of their holder's running time. */
   readonly hintAgePart: number;
   /** Whether an index entry counts for the record that is there. */
   readonly entryCounts: (entryDigest: string, recordDigest: string) => boolean;
   /** Whether the mark that ends a comparison is stored after what was compared, and greater than all before. */
-  readonly marksComparisons: boolean;
+  readonly marksExchanges: boolean;
   /** Whether a store with the data of another serves only once all have judged it. */
   readonly waitsForJudges: boolean;
   /** Whether a process that stood still drops the repairs that it had in its hands. */
@@ -50,17 +50,17 @@ export interface CollectionRules {
 
 /** The rules of the store. */
 export const realRules: CollectionRules = {
-  answersAbsent: isCollectable,
+  responsesAbsent: isCollectable,
   leavesOut: isSettled,
   mayDelete: isDeletable,
-  ripe: ripeComparison,
+  mature: matureExchange,
   outdated: isOutdated,
   stillValid,
   takesHint: (receiverMark, collectedMark, bornMark) =>
     receiverMark >= collectedMark && (receiverMark === 0 || receiverMark >= bornMark),
   hintAgePart: 1 / 4,
   entryCounts: (entryDigest, recordDigest) => entryDigest === recordDigest,
-  marksComparisons: true,
+  marksExchanges: true,
   waitsForJudges: true,
   dropsLateRepairs: true,
   runningTime: true,
@@ -92,7 +92,7 @@ export const plantedBugs: Readonly<Record<string, CollectionRules>> = {
   /** Reads answer absent what is only old. */
   'aged-instead-of-collectable-in-reads': {
     ...realRules,
-    answersAbsent: (death, _times, rules) => isAged(death, rules),
+    responsesAbsent: (death, _times, rules) => isAged(death, rules),
   },
   /** Listings leave out what is only old, wherever it is or is not. */
   'aged-instead-of-settled-in-listings': {
@@ -100,5 +100,5 @@ export const plantedBugs: Readonly<Record<string, CollectionRules>> = {
     leavesOut: (death, _times, rules) => isAged(death, rules),
   },
   /** The mark that ends a comparison may be one that was stored before it. */
-  'comparison-ends-with-an-old-mark': { ...realRules, marksComparisons: false },
+  'comparison-ends-with-an-old-mark': { ...realRules, marksExchanges: false },
 };

@@ -4,11 +4,11 @@ import { crc32 } from 'node:zlib';
 import type { VersionedRecord } from '../../src/core/causality/record.ts';
 import { encodeRecord } from '../../src/core/causality/record-codec.ts';
 import {
-  type GreetingStore,
+  type HandshakeStore,
   isSameProcess,
   type StoreProcess,
 } from '../../src/core/membership/store-process.ts';
-import type { EndedComparison, PeerComparisons } from '../../src/core/repair/peer-exchanges.ts';
+import type { EndedExchange, PeerExchanges } from '../../src/core/repair/peer-exchanges.ts';
 import type { Fence } from '../../src/core/repair/store-fence.ts';
 
 export const graceMs = 1_000;
@@ -33,7 +33,7 @@ export interface Disk {
   epoch: number;
   record: VersionedRecord | undefined;
   entry: { readonly atMs: number; readonly digest: string } | undefined;
-  comparisons: Map<number, PeerComparisons>;
+  comparisons: Map<number, PeerExchanges>;
   fences: Map<number, Fence>;
   hints: Hint[];
   collectedMark: number;
@@ -49,7 +49,7 @@ export interface Node {
   process: StoreProcess;
   /** Whose greeting this process has taken, and who has taken its own. */
   readonly friends: Set<number>;
-  readonly latest: Map<number, EndedComparison>;
+  readonly latest: Map<number, EndedExchange>;
   /** By node: the newest mark of its store. */
   readonly heard: Map<number, { process: StoreProcess; mark: number }>;
   /** Since it came back old: it names no writes before all have seen it. */
@@ -87,7 +87,7 @@ export function markOf(node: Node, peer: Node): number {
   return node.heard.get(peer.index)?.mark ?? 0;
 }
 
-export function isEarlier(store: GreetingStore, process: StoreProcess, mark: number): boolean {
+export function isEarlier(store: HandshakeStore, process: StoreProcess, mark: number): boolean {
   return store.replicaId === process.replicaId && !isSameProcess(process, store) && store.openedAtMark < mark;
 }
 

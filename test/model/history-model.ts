@@ -27,10 +27,10 @@ import {
   absent,
   graceMs,
   HistoryReplicas,
-  homes,
+  replicas as primaries,
   type Node,
   type State,
-  standIn,
+  fallbackNode,
   type Trace,
 } from './history-replicas.ts';
 import type { HistoryRules } from './history-rules.ts';
@@ -81,7 +81,7 @@ class HistoryModel {
   readonly #replicas: HistoryReplicas;
   readonly #readers: Reader[] = [0, 1, 2].map(() => ({ token: undefined, past: 0 }));
   #messages: Message[] = [];
-  #comparisons: Compared[] = [];
+  #exchanges: Compared[] = [];
   #forgetter: number | undefined;
   /** The only way in which a write is sent now. */
   #only: 'message' | 'hint' | undefined;
@@ -128,22 +128,22 @@ class HistoryModel {
     else if (dice < 45) this.#read();
     else if (dice < 66) this.#readAndRepair();
     else if (dice < 68) this.#level();
-    else if (dice > 95) this.#forgetOwnWrite(this.#home());
-    else if (dice < 68 + this.#faults) this.#replicas.endUncleanly(this.#home());
-    else if (dice < 68 + this.#faults * 1.5) this.#loseDisk(this.#home());
+    else if (dice > 95) this.#forgetOwnWrite(this.#replica());
+    else if (dice < 68 + this.#faults) this.#replicas.endUncleanly(this.#replica());
+    else if (dice < 68 + this.#faults * 1.5) this.#loseDisk(this.#replica());
   }
 
   #pass(ms: number): void {
     const replicas = this.#replicas;
     replicas.nowMs += ms;
     this.#messages = this.#messages.filter(({ untilMs }) => untilMs >= replicas.nowMs);
-    for (const each of [...this.#comparisons]) if (this.#random.percent(this.#compares)) this.#goOn(each);
+    for (const each of [...this.#exchanges]) if (this.#random.percent(this.#compares)) this.#goOn(each);
     for (const node of replicas.nodes) {
       if (this.#random.percent(this.#syncs / 2)) replicas.sync(node);
       if (this.#random.percent(this.#handsOver)) this.#handOver(node);
       if (this.#random.percent(70)) this.#compare(node, this.#random.pick(replicas.nodes));
       replicas.advance(node);
-      if (node.index !== standIn && this.#random.percent(10)) replicas.close(node);
+      if (node.index !== fallbackNode && this.#random.percent(10)) replicas.close(node);
     }
   }
 
@@ -165,20 +165,20 @@ class HistoryModel {
       expiry: { kind: 'never' },
       requestId: undefined,
     };
-    const isStandIn = node.index === standIn;
+    const isFallback = node.index === fallbackNode;
     // It knows nothing of the key, and opens an epoch for each.
-    const local = isStandIn ? absent : node.state;
+    const local = isFallback ? absent : node.state;
     const decision = decideWrite(local.record, intent, {
       bucket: { conflictPolicy: replicas.policy, siblingsMax: 100 },
       own: replicas.own(node),
       nowMicros: replicas.nowMs,
       // A stand-in has nobody to ask, and a home may have asked in vain.
-      needsClosed: !isStandIn && write % 3 > 0,
+      needsClosed: !isFallback && write % 3 > 0,
       tick: (after: number) => Math.max(after + 1, replicas.nowMs * 1_000 + write),
     });
     if (decision.kind !== 'write') {
       // It asks the others.
-      if (!isStandIn)
+      if (!isFallback)
         for (const peer of replicas.nodes) if (peer !== node) replicas.receive(node, peer.state);
       return;
     }
@@ -197,13 +197,13 @@ class HistoryModel {
     const specified = { request: write, past, named: past, recorded: past, sight: write, order, writtenAt };
     const sets = specification.write(local, specified, { remembered: 0, isOld: false });
     replicas.tell(`n${node.index} makes write ${write} = ${dotText(dot)}, having seen ${setText(past)}`);
-    if (isStandIn) {
+    if (isFallback) {
       const state = replicas.stateOf(record, sets);
-      for (const to of homes) node.hints.push({ to, state });
+      for (const to of primaries) node.hints.push({ to, state });
       for (const at of [0, 1]) replicas.acknowledge(write, at);
     } else {
       replicas.store(node, replicas.closedRecord(node, record), sets);
-      for (const to of homes) if (to !== node.index) this.#send(node, to, node.state, write);
+      for (const to of primaries) if (to !== node.index) this.#send(node, to, node.state, write);
       if (this.#only === undefined && this.#random.percent(this.#syncs)) replicas.sync(node);
     }
     if (this.#random.percent(50)) {
@@ -236,17 +236,17 @@ class HistoryModel {
 
   #read(): void {
     const reader = this.#random.pick(this.#readers);
-    const { state } = this.#home();
+    const { state } = this.#replica();
     reader.token = encodeContext(contextOf(state.record), binding, crc32);
     reader.past = state.seen;
   }
 
   #readAndRepair(): void {
-    const [one, other] = [this.#home(), this.#home()];
+    const [one, other] = [this.#replica(), this.#replica()];
     if (one === other || one.state.record === undefined) return;
     this.#replicas.receive(other, one.state);
     this.#send(other, one.index, other.state, undefined);
-    this.#send(other, this.#home().index, other.state, undefined);
+    this.#send(other, this.#replica().index, other.state, undefined);
   }
 
   // ---- Messages and hints ----
@@ -262,7 +262,7 @@ class HistoryModel {
       this.#messages.push({ to, state, untilMs: replicas.nowMs + this.#random.below(graceMs), write });
     } else if (dice < 90 && write !== undefined) {
       // The coordinator keeps a hint, or a node that stands in keeps one that counts.
-      const keeper = this.#random.percent(50) ? from : (replicas.nodes[standIn] as Node);
+      const keeper = this.#random.percent(50) ? from : (replicas.nodes[fallbackNode] as Node);
       keeper.hints.push({ to, state });
       if (keeper !== from) replicas.acknowledge(write, to);
     }
@@ -288,9 +288,9 @@ class HistoryModel {
   // ---- Comparisons ----
 
   #compare(from: Node, to: Node): void {
-    if (from === to || this.#comparisons.some((each) => each.from === from && each.to === to)) return;
+    if (from === to || this.#exchanges.some((each) => each.from === from && each.to === to)) return;
     const processes = [from.process, to.process] as const;
-    this.#comparisons.push({ from, to, startedAtMs: this.#replicas.nowMs, processes, exchanged: false });
+    this.#exchanges.push({ from, to, startedAtMs: this.#replicas.nowMs, processes, exchanged: false });
   }
 
   #goOn(compared: Compared): void {
@@ -301,7 +301,7 @@ class HistoryModel {
       this.#replicas.exchange(from, to);
       if (this.#random.percent(60)) return;
     }
-    this.#comparisons = this.#comparisons.filter((each) => each !== compared);
+    this.#exchanges = this.#exchanges.filter((each) => each !== compared);
     if (isOver) return;
     this.#replicas.sync(to);
     this.#replicas.compared(from, to, startedAtMs);
@@ -323,7 +323,7 @@ class HistoryModel {
     if (this.#forgetter !== undefined && this.#forgetter !== node.index) return;
     this.#forgetter = node.index;
     // What it alone had, another one may have got just now.
-    if (this.#random.percent(50)) this.#replicas.exchange(node, this.#home());
+    if (this.#random.percent(50)) this.#replicas.exchange(node, this.#replica());
     this.#replicas.loseDisk(node, this.#random.percent(50));
   }
 
@@ -331,8 +331,8 @@ class HistoryModel {
   #level(): void {
     const { nodes } = this.#replicas;
     for (let round = 0; round < 3; round++) {
-      for (const one of homes) {
-        for (const other of homes) {
+      for (const one of primaries) {
+        for (const other of primaries) {
           if (one !== other) this.#replicas.exchange(nodes[one] as Node, nodes[other] as Node);
         }
       }
@@ -348,11 +348,11 @@ class HistoryModel {
     for (const node of nodes) while (node.hints.length > 0) this.#handOver(node);
     this.#level();
     const first = (nodes[0] as Node).state;
-    for (const home of homes) {
-      const { bytes } = (nodes[home] as Node).state;
+    for (const replica of primaries) {
+      const { bytes } = (nodes[replica] as Node).state;
       if (bytes === first.bytes) continue;
       if (bytes === undefined || first.bytes === undefined || !equalBytes(bytes, first.bytes))
-        replicas.report(`n0 and n${home} stay different`);
+        replicas.report(`n0 and n${replica} stay different`);
     }
     const lost = specification.lost(first.held);
     const reappeared = specification.reappeared(first.held);
@@ -360,7 +360,7 @@ class HistoryModel {
     if (reappeared !== 0) replicas.report(`superseded writes ${setText(reappeared)} are back`);
   }
 
-  #home(): Node {
-    return this.#replicas.nodes[this.#random.pick(homes)] as Node;
+  #replica(): Node {
+    return this.#replicas.nodes[this.#random.pick(primaries)] as Node;
   }
 }

@@ -18,9 +18,9 @@ import { nothing, RecordSpecification, type SetState, setText } from './record-s
 /** Within which a message arrives, or never. */
 export const graceMs = 500;
 /** The replicas of the key. */
-export const homes: readonly number[] = [0, 1, 2];
+export const replicas: readonly number[] = [0, 1, 2];
 /** The node that keeps hints for them. */
-export const standIn = 3;
+export const fallbackNode = 3;
 
 export type Trace = (line: string) => void;
 
@@ -76,7 +76,7 @@ export class HistoryReplicas {
     this.specification = new RecordSpecification(policy);
     this.#rules = rules;
     this.#trace = trace;
-    this.nodes = [...homes, standIn].map((index) => ({
+    this.nodes = [...replicas, fallbackNode].map((index) => ({
       index,
       replica: ++this.#ids,
       epoch: 0,
@@ -139,7 +139,7 @@ export class HistoryReplicas {
 
   /** Two nodes compare their records. The stand-in shares other keys with them, and none of this one. */
   exchange(from: Node, to: Node): void {
-    if (from.index === standIn || to.index === standIn) return;
+    if (from.index === fallbackNode || to.index === fallbackNode) return;
     this.receive(from, to.state);
     this.sync(from);
     this.receive(to, from.state);
@@ -171,10 +171,10 @@ export class HistoryReplicas {
 
   /** The node goes on with what it knows of the others' histories. */
   advance(node: Node): void {
-    const { countsOldComparisons, comparesOnce } = this.#rules;
+    const { countsOldExchanges, comparesOnce } = this.#rules;
     const before = node.history.step;
     this.#advanceOnce(node);
-    if (!countsOldComparisons && !(comparesOnce && before === 'hints' && node.history.step === 'records'))
+    if (!countsOldExchanges && !(comparesOnce && before === 'hints' && node.history.step === 'records'))
       return;
     for (const [peer, store] of node.told) node.history.compared(peer, Number.POSITIVE_INFINITY, store);
     this.#advanceOnce(node);
@@ -192,7 +192,7 @@ export class HistoryReplicas {
 
   /** A comparison between the two has ended well. */
   compared(from: Node, to: Node, startedAtMs: number): void {
-    const { waitsForHints, countsOldComparisons, comparesOnce } = this.#rules;
+    const { waitsForHints, countsOldExchanges, comparesOnce } = this.#rules;
     const store = {
       replica: to.replica,
       newestEpoch: to.epoch,
@@ -200,7 +200,7 @@ export class HistoryReplicas {
     };
     const peer = String(to.index);
     from.history.compared(peer, startedAtMs, store);
-    if (countsOldComparisons || comparesOnce) from.told.set(peer, store);
+    if (countsOldExchanges || comparesOnce) from.told.set(peer, store);
   }
 
   /** What a pass over the records does while nobody writes. */

@@ -11,7 +11,7 @@ export interface HistoryRules {
   readonly waitsForHints: boolean;
   readonly waitsForOwnHints: boolean;
   /** Whether a comparison counts that began earlier. */
-  readonly countsOldComparisons: boolean;
+  readonly countsOldExchanges: boolean;
   /** Whether one comparison with each peer does for both steps. */
   readonly comparesOnce: boolean;
   /** Whether all peers are compared with, or one does. */
@@ -27,7 +27,7 @@ export const realRules: HistoryRules = {
   waitsForMessages: true,
   waitsForHints: true,
   waitsForOwnHints: true,
-  countsOldComparisons: false,
+  countsOldExchanges: false,
   comparesOnce: false,
   comparesWithAll: true,
   notesBefore: true,
@@ -41,7 +41,7 @@ export const plantedBugs: Readonly<Record<string, HistoryRules>> = {
   'messages-not-awaited': { ...realRules, waitsForMessages: false },
   'hints-not-awaited': { ...realRules, waitsForHints: false },
   'own-hints-not-awaited': { ...realRules, waitsForOwnHints: false },
-  'old-comparisons-count': { ...realRules, countsOldComparisons: true },
+  'old-comparisons-count': { ...realRules, countsOldExchanges: true },
   'compared-once': { ...realRules, comparesOnce: true },
   'compared-with-one': { ...realRules, comparesWithAll: false },
   'epochs-noted-after-the-wait': { ...realRules, notesBefore: false },

@@ -69,8 +69,8 @@ export function runRecordModel(seed: number, rules: RecordRules, trace?: Trace):
   try {
     return run.play();
   } catch (error) {
-    const isRefused = error instanceof MalformedError || String(error).includes('assertion failed');
-    if (!isRefused) throw error;
+    const isRejected = error instanceof MalformedError || String(error).includes('assertion failed');
+    if (!isRejected) throw error;
     trace?.(String(error));
     return { kind: 'record cannot be encoded or decoded', detail: String(error) };
   }
@@ -168,7 +168,7 @@ class RecordRun {
   /** Values under an id that another value has already: a mistake that a program may make. */
   readonly #idsAreReused: boolean;
   /** A node that is no replica, and writes for those that are down: it knows nothing of the key, and keeps nothing. */
-  readonly #standIn: Replica | undefined;
+  readonly #fallbackNode: Replica | undefined;
   readonly #readers: Reader[] = [];
   readonly #requests: Request[] = [];
   readonly #broadcasts: Broadcast[] = [];
@@ -195,7 +195,7 @@ class RecordRun {
     this.#hasOldNode = old >= 0;
     this.#idsAreReused = !this.#hasOldNode && seed % 8 === 3;
     for (let index = 0; index < count; index++) this.#replicas.push(this.#newReplica(index, index === old));
-    this.#standIn = seed % 8 === 7 ? this.#newReplica(replicaIds.length - 1, false) : undefined;
+    this.#fallbackNode = seed % 8 === 7 ? this.#newReplica(replicaIds.length - 1, false) : undefined;
     for (let i = 0; i < 3; i++) this.#readers.push({ token: undefined, past: 0 });
     trace?.(
       `${count} replicas${old < 0 ? '' : `, r${old} of release 0.1`}, ${this.#acknowledgementsNeeded} acknowledge, ${this.#policy}`,
@@ -273,9 +273,9 @@ class RecordRun {
       this.#put(request, this.#random.pick(this.#replicas), undefined);
   }
 
-  #put(request: Request, home: Replica, reader: Reader | undefined): void {
-    const isStandIn = this.#standIn !== undefined && this.#specification.writes.length % 4 === 1;
-    const replica = isStandIn ? (this.#standIn as Replica) : home;
+  #put(request: Request, primary: Replica, reader: Reader | undefined): void {
+    const isFallback = this.#fallbackNode !== undefined && this.#specification.writes.length % 4 === 1;
+    const replica = isFallback ? (this.#fallbackNode as Replica) : primary;
     const { state } = replica;
     const local = state.record;
     const decision = replica.rules.decide(local, request.intent, {
@@ -333,9 +333,9 @@ class RecordRun {
         `${request.past === undefined ? '' : `, having seen ${setText(request.past)}`}` +
         `${request.intent.value === undefined ? ', a deletion' : ''}, holds ${setText(next.held)}`,
     );
-    if (isStandIn) this.#restart(replica);
+    if (isFallback) this.#restart(replica);
     else this.#store(replica, next, record);
-    const acknowledgements = isStandIn ? 0 : 1 << replica.index;
+    const acknowledgements = isFallback ? 0 : 1 << replica.index;
     const broadcast: Broadcast = { write, acknowledgements, isOpen: true };
     this.#broadcasts.push(broadcast);
     const sent = this.#rules.outgoing(record, dot);
@@ -537,7 +537,7 @@ class RecordRun {
     if (lost !== 0) this.#report('acknowledged write lost', `${setText(lost)}; ${where}`);
     if (reappeared !== 0) this.#report('superseded write reappeared', `${setText(reappeared)}; ${where}`);
     // What replaced a request may have been lost with its messages, where it was written by a stand-in.
-    const mayShow = this.#replicasForget || this.#hasOldNode || this.#standIn !== undefined;
+    const mayShow = this.#replicasForget || this.#hasOldNode || this.#fallbackNode !== undefined;
     const replaced = mayShow ? 0 : specification.replaced(shown);
     if (replaced !== 0) this.#report('replaced request shown', `${setText(replaced)}; ${where}`);
     if (duplicates !== 0) this.#report('request counted twice', `${setText(duplicates)}; ${where}`);

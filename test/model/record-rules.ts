@@ -116,7 +116,7 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
     receive: (local, incoming, policy, own, requests) => {
       const record = receiveRecord(local, incoming, policy, own, requests);
       if (local === undefined || record.versions.length < 2) return record;
-      const lacksTwin = (side: VersionedRecord, version: Version): boolean =>
+      const lacksDuplicate = (side: VersionedRecord, version: Version): boolean =>
         requests?.memory
           .attemptsAt(requests.recordKey, version.requestId ?? noRequest)
           .some(
@@ -127,7 +127,7 @@ export const plantedBugs: Readonly<Record<string, RecordRules>> = {
               !side.versions.some((held) => sameDot(held.dot, dot)),
           ) === true;
       const versions = record.versions.filter(
-        (version) => !lacksTwin(local, version) && !lacksTwin(incoming, version),
+        (version) => !lacksDuplicate(local, version) && !lacksDuplicate(incoming, version),
       );
       return { clock: record.clock, versions: versions.length > 0 ? versions : record.versions.slice(-1) };
     },

@@ -57,7 +57,7 @@ export class RecordSpecification {
   write(local: SetState, write: SpecifiedWrite, { remembered, isOld }: SpecifiedReplica): SetState {
     let superseded = write.past;
     for (const held of isOld ? [] : members(local.held)) {
-      if (this.#twinsOf(held, local.held | remembered) & write.named) superseded |= 1 << held;
+      if (this.#duplicatesOf(held, local.held | remembered) & write.named) superseded |= 1 << held;
     }
     const bit = 1 << this.writes.length;
     this.writes.push(write);
@@ -80,12 +80,12 @@ export class RecordSpecification {
     if ((held & (held - 1)) === 0) return held;
     let kept = held;
     for (const version of members(held)) {
-      for (const twin of members(this.#twinsOf(version, a.held | b.held | remembered))) {
+      for (const duplicate of members(this.#duplicatesOf(version, a.held | b.held | remembered))) {
         const isSeen = members(held).some((other) => {
           const { request, recorded } = this.writes[other] as SpecifiedWrite;
-          return request !== (this.writes[version] as SpecifiedWrite).request && recorded & (1 << twin);
+          return request !== (this.writes[version] as SpecifiedWrite).request && recorded & (1 << duplicate);
         });
-        if (isSeen || this.#hasReplaced(a, twin) || this.#hasReplaced(b, twin)) kept &= ~(1 << version);
+        if (isSeen || this.#hasReplaced(a, duplicate) || this.#hasReplaced(b, duplicate)) kept &= ~(1 << version);
       }
     }
     return kept === 0 ? this.#extreme(held, compareByOrder) : kept;
@@ -95,19 +95,19 @@ export class RecordSpecification {
   #hasReplaced({ seen, held }: SetState, write: number): boolean {
     if (!(seen & (1 << write)) || held & (1 << write)) return false;
     const order = this.writes[write] as SpecifiedWrite;
-    return !members(this.#twinsOf(write, held)).some(
-      (twin) => compareByOrder(this.writes[twin] as SpecifiedWrite, order) < 0,
+    return !members(this.#duplicatesOf(write, held)).some(
+      (duplicate) => compareByOrder(this.writes[duplicate] as SpecifiedWrite, order) < 0,
     );
   }
 
   /** Other attempts at the write's request that had seen the same. */
-  #twinsOf(write: number, among: number): number {
+  #duplicatesOf(write: number, among: number): number {
     const { request, sight } = this.writes[write] as SpecifiedWrite;
-    let twins = 0;
+    let duplicates = 0;
     for (const other of members(among & (this.#retriesOf[request] ?? 0) & ~(1 << write))) {
-      if ((this.writes[other] as SpecifiedWrite).sight === sight) twins |= 1 << other;
+      if ((this.writes[other] as SpecifiedWrite).sight === sight) duplicates |= 1 << other;
     }
-    return twins;
+    return duplicates;
   }
 
   /** Writes among those shown whose request was replaced: somebody had seen one of their twins, and wrote another request. */
@@ -116,7 +116,7 @@ export class RecordSpecification {
     let replaced = 0;
     for (const version of members(shown)) {
       const { request } = this.writes[version] as SpecifiedWrite;
-      const attempts = this.#twinsOf(version, -1) | (1 << version);
+      const attempts = this.#duplicatesOf(version, -1) | (1 << version);
       if (this.writes.some((write) => write.request !== request && write.past & attempts))
         replaced |= 1 << version;
     }

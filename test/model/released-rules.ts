@@ -77,11 +77,11 @@ function settled(versions: readonly Version[], policy: ConflictPolicy): readonly
   if (policy === 'last-write-wins') return [...versions].sort(compareWritten).slice(-1);
   const sorted = [...versions].sort((a, b) => compareDots(a.dot, b.dot));
   return sorted.filter(
-    (version, index) => !sorted.slice(0, index).some((earlier) => areTwins(earlier, version)),
+    (version, index) => !sorted.slice(0, index).some((earlier) => areDuplicates(earlier, version)),
   );
 }
 
-function areTwins(a: Version, b: Version): boolean {
+function areDuplicates(a: Version, b: Version): boolean {
   return (
     a.requestId !== undefined &&
     b.requestId !== undefined &&

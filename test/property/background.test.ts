@@ -166,9 +166,9 @@ test.each([
   ['a quarter of the requests let in', { ...idle, requestsInFlight: 1_024 }, 0.05, 0.05, 0.05],
   ['hints that wait for their turn', { ...idle, waiting: ['urgent'] as const }, 1, 0.81, 0.43],
   ['half of full load', { ...idle, eventLoopDelayMs: 14 }, 0.842, 0.43, 0.05],
-])('%s', (_name, seen, urgent, comparison, rebuild) => {
+])('%s', (_name, seen, urgent, exchange, rebuild) => {
   const shares = new BackgroundGovernor({}, 0).observe(seen, 100);
   expect(shares.urgent).toBeCloseTo(urgent, 2);
-  expect(shares.comparison).toBeCloseTo(comparison, 2);
+  expect(shares.comparison).toBeCloseTo(exchange, 2);
   expect(shares.rebuild).toBeCloseTo(rebuild, 2);
 });

@@ -3,7 +3,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compareBytes } from '../../src/core/bytes.ts';
-import { Comparison, parentsMax, type TreeShape } from '../../src/core/repair/exchange.ts';
+import { Exchange, parentsMax, type TreeShape } from '../../src/core/repair/exchange.ts';
 import {
   type ListedKey,
   ListingDifference,
@@ -14,7 +14,7 @@ import { type TreeLevel, treeHashBytes } from '../../src/core/repair/merkle-tree
 import { digest64 } from '../../src/env/xxhash.ts';
 
 /** Leaf hashes of every partition, and the hashes above them: each of its children's bytes. */
-class Twin {
+class Duplicate {
   readonly leaves: number[][];
   readonly #shape: TreeShape;
 
@@ -60,29 +60,29 @@ function range(from: number, to: number): number[] {
 }
 
 /** What a walk names, as `partition/leaf`, and how much it asked. */
-function walk(shape: TreeShape, own: Twin, theirs: Twin) {
-  const comparison = new Comparison(shape);
+function walk(shape: TreeShape, own: Duplicate, theirs: Duplicate) {
+  const exchange = new Exchange(shape);
   const named: string[] = [];
-  let questions = 0;
+  let queries = 0;
   let progress = 0;
   for (;;) {
-    const step = comparison.next();
+    const step = exchange.next();
     if (step.kind === 'done') break;
     if (step.kind === 'differ') {
       named.push(...step.leaves.map((leaf) => `${step.partition}/${leaf}`));
       continue;
     }
-    questions++;
+    queries++;
     expect(step.parents.length).toBeLessThanOrEqual(parentsMax);
     expect(step.parents).toEqual([...step.parents].sort((a, b) => a - b));
     expect(
-      comparison.told(own.hashes(step.level, step.parents), theirs.hashes(step.level, step.parents)),
+      exchange.told(own.hashes(step.level, step.parents), theirs.hashes(step.level, step.parents)),
     ).toBe(true);
-    expect(comparison.progress).toBeGreaterThanOrEqual(progress);
-    progress = comparison.progress;
+    expect(exchange.progress).toBeGreaterThanOrEqual(progress);
+    progress = exchange.progress;
   }
-  expect(comparison.progress).toBe(1);
-  return { named, questions };
+  expect(exchange.progress).toBe(1);
+  return { named, queries };
 }
 
 const shapes = fc.record({
@@ -99,8 +99,8 @@ test('a walk names exactly the leaves that differ, each once and in order', () =
       (shape, changes) => {
         const blank = (): number[][] =>
           range(0, shape.partitions).map(() => new Array<number>(shape.leaves).fill(0));
-        const own = new Twin(shape, blank());
-        const theirs = new Twin(shape, blank());
+        const own = new Duplicate(shape, blank());
+        const theirs = new Duplicate(shape, blank());
         for (const [at, leaf, value] of changes) {
           const side = value % 2 === 0 ? own : theirs;
           side.leaves[at % shape.partitions]![leaf % shape.leaves] = value;
@@ -110,10 +110,10 @@ test('a walk names exactly the leaves that differ, each once and in order', () =
             .filter((leaf) => own.leaves[partition]![leaf] !== theirs.leaves[partition]![leaf])
             .map((leaf) => `${partition}/${leaf}`),
         );
-        const { named, questions } = walk(shape, own, theirs);
+        const { named, queries } = walk(shape, own, theirs);
         // Depth first: what the first 64 groups hold comes before the rest, so the order is that of partitions.
         expect(named).toEqual(expected);
-        if (expected.length === 0) expect(questions).toBe(1);
+        if (expected.length === 0) expect(queries).toBe(1);
         else {
           const groups = Math.ceil(shape.partitions / shape.groupSize);
           const most =
@@ -121,7 +121,7 @@ test('a walk names exactly the leaves that differ, each once and in order', () =
             Math.ceil(groups / parentsMax) +
             Math.ceil(shape.partitions / parentsMax) +
             groups / parentsMax;
-          expect(questions).toBeLessThanOrEqual(most + 1);
+          expect(queries).toBeLessThanOrEqual(most + 1);
         }
       },
     ),
@@ -132,16 +132,16 @@ test('a walk names exactly the leaves that differ, each once and in order', () =
 test('an answer of the wrong length ends the walk', () => {
   const shape = { partitions: 10, groupSize: 4, leaves: 2 };
   for (const wrong of [0, 7, 9, 16]) {
-    const comparison = new Comparison(shape);
-    comparison.next();
-    expect(comparison.told(new Uint8Array(8), new Uint8Array(wrong))).toBe(false);
+    const exchange = new Exchange(shape);
+    exchange.next();
+    expect(exchange.told(new Uint8Array(8), new Uint8Array(wrong))).toBe(false);
   }
-  const comparison = new Comparison(shape);
-  comparison.next();
-  comparison.told(new Uint8Array(8), new Uint8Array(8).fill(1));
-  comparison.next();
+  const exchange = new Exchange(shape);
+  exchange.next();
+  exchange.told(new Uint8Array(8), new Uint8Array(8).fill(1));
+  exchange.next();
   // Three groups: the last one of two partitions.
-  expect(comparison.told(new Uint8Array(24), new Uint8Array(32))).toBe(false);
+  expect(exchange.told(new Uint8Array(24), new Uint8Array(32))).toBe(false);
 });
 
 /** A listing in pages of `size`. */
@@ -170,14 +170,14 @@ test('a join of listings names exactly the keys that differ, whatever the pages'
       fc.integer({ min: 1, max: 9 }),
       fc.integer({ min: 1, max: 9 }),
       (own, theirs, ownPage, theirPage) => {
-        const twin = new Map<string, [number, number]>();
+        const duplicate = new Map<string, [number, number]>();
         const digestOf = ({ digest }: ListedKey): number => digest[0] ?? Number.NaN;
-        for (const entry of own) twin.set(String(entry.key), [digestOf(entry), -1]);
+        for (const entry of own) duplicate.set(String(entry.key), [digestOf(entry), -1]);
         for (const entry of theirs) {
           const name = String(entry.key);
-          twin.set(name, [twin.get(name)?.[0] ?? -1, digestOf(entry)]);
+          duplicate.set(name, [duplicate.get(name)?.[0] ?? -1, digestOf(entry)]);
         }
-        const expected = [...twin].filter(([, [a, b]]) => a !== b).map(([name]) => name);
+        const expected = [...duplicate].filter(([, [a, b]]) => a !== b).map(([name]) => name);
 
         const difference = new ListingDifference();
         const named: string[] = [];
@@ -192,7 +192,7 @@ test('a join of listings names exactly the keys that differ, whatever the pages'
           }
         }
         expect(named).toEqual(expected.sort());
-        expect(difference.compared).toBe(twin.size);
+        expect(difference.compared).toBe(duplicate.size);
       },
     ),
     { numRuns: 500 },

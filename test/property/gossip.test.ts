@@ -22,7 +22,7 @@ function state(self: string, generation = nowMicros): GossipState {
 
 /** One exchange as the shell runs it: digests, answer, deltas. Returns whether anything was new. */
 function exchange(a: GossipState, b: GossipState, bytesMax: number, from: number): boolean {
-  const { deltas, wanted } = b.answer(a.digests(bytesMax, from), bytesMax, from, nowMicros);
+  const { deltas, wanted } = b.response(a.digests(bytesMax, from), bytesMax, from, nowMicros);
   const newToA = a.merge(deltas, nowMicros);
   const newToB = b.merge(a.deltas(wanted, bytesMax, from, nowMicros), nowMicros);
   return newToA.length + newToB.length > 0;
@@ -151,7 +151,7 @@ test('two nodes that exchange until nothing is new know the same, however little
           quiet = exchange(a, b, bytesMax, random.below(1_000)) ? 0 : quiet + 1;
         }
         expect(known(a)).toEqual(known(b));
-        const { deltas, wanted } = b.answer(a.digests(roomy, 0), roomy, 0, nowMicros);
+        const { deltas, wanted } = b.response(a.digests(roomy, 0), roomy, 0, nowMicros);
         expect({ deltas, wanted }).toEqual({ deltas: [], wanted: [] });
       },
     ),
@@ -203,7 +203,7 @@ test('no answer is larger than it may be, and a cut one has a beginning of the n
           const digests = a.digests(bytesMax, from);
           expect(digestsBytes(digests)).toBeLessThanOrEqual(bytesMax);
           for (const b of states.values()) {
-            const { deltas, wanted } = b.answer(digests, bytesMax, from, nowMicros);
+            const { deltas, wanted } = b.response(digests, bytesMax, from, nowMicros);
             expect(digestsBytes(wanted) + deltasBytes(deltas)).toBeLessThanOrEqual(bytesMax);
             for (const { entries } of deltas) {
               const versions = entries.map(({ version }) => version);
@@ -229,8 +229,8 @@ test('unknown members and generations from the far future are ignored, and count
       nowMicros,
     ),
   ).toEqual([]);
-  a.answer([{ node: 'stranger', generation: 1, version: 1 }], roomy, 0, nowMicros);
-  a.answer([{ node: 'b', generation: nowMicros + dayMicros + 1, version: 1 }], roomy, 0, nowMicros);
+  a.response([{ node: 'stranger', generation: 1, version: 1 }], roomy, 0, nowMicros);
+  a.response([{ node: 'b', generation: nowMicros + dayMicros + 1, version: 1 }], roomy, 0, nowMicros);
   expect(a.counters).toMatchObject({ unknownMembers: 2, futureGenerations: 2 });
   expect(a.digestOf('b')).toEqual({ node: 'b', generation: 0, version: 0 });
   expect(a.merge([{ node: 'b', generation: nowMicros + dayMicros, entries }], nowMicros)).toEqual([
@@ -273,7 +273,7 @@ test('a delta out of order, or with more keys than a member may have, changes no
   const second = Array.from({ length: 5 }, (_, i) => entry(i + 61));
   a.merge([{ node: 'b', generation: 1, entries: first }], nowMicros);
   a.merge([{ node: 'b', generation: 1, entries: second }], nowMicros);
-  expect(a.counters.refusedDeltas).toBe(2);
+  expect(a.counters.rejectedDeltas).toBe(2);
   expect(a.digestOf('b').version).toBe(60);
 });
 

@@ -65,14 +65,14 @@ test('pages of any length, joined, name every key once, in order, and say truly 
         const keys = [...new Set(held.flatMap((replica) => Object.keys(replica).map(Number)))].sort((a, b) =>
           up ? a - b : b - a,
         );
-        expect(found).toEqual(keys.map((key) => [key, twin(held.map((replica) => replica[key]))]));
+        expect(found).toEqual(keys.map((key) => [key, duplicate(held.map((replica) => replica[key]))]));
       },
     ),
   );
 });
 
 /** The digests of one key on all replicas. */
-function twin(digests: readonly (number | undefined)[]): string {
+function duplicate(digests: readonly (number | undefined)[]): string {
   const held = digests.filter((digest) => digest !== undefined);
   if (held.length === digests.length && held.every((digest) => digest === held[0] && digest < 3))
     return 'equal';

@@ -47,10 +47,10 @@ test('the table in one piece is the table, for every layout', () => {
     fc.property(layouts, (layout) => {
       const { replication } = layout;
       const placement = new Placement(layout, replication, hash);
-      const { memberIds, homeIndexes } = placement;
+      const { memberIds, replicaIndexes } = placement;
       expect(memberIds).toEqual([...memberIds].sort());
       const rebuilt = Array.from({ length: 2 ** partitionBits(layout.partitions) }, (_, i) =>
-        Array.from(homeIndexes.subarray(i * replication, (i + 1) * replication), (index) => memberIds[index]),
+        Array.from(replicaIndexes.subarray(i * replication, (i + 1) * replication), (index) => memberIds[index]),
       );
       expect(rebuilt).toEqual(table(placement));
     }),
@@ -64,11 +64,11 @@ test('every partition has N different homes, in as many zones as possible', () =
       expect(layoutProblems(layout)).toEqual([]);
       const zoneOf = new Map<string, string>(layout.members.map(({ id, zone }) => [id, zone]));
       const zonesMost = Math.min(layout.replication, new Set(zoneOf.values()).size);
-      for (const homes of table(new Placement(layout, layout.replication, hash))) {
-        if (new Set(homes).size !== layout.replication || homes.length !== layout.replication)
+      for (const replicas of table(new Placement(layout, layout.replication, hash))) {
+        if (new Set(replicas).size !== layout.replication || replicas.length !== layout.replication)
           expect.fail('homes');
-        if (new Set(homes.map((id) => zoneOf.get(id))).size !== zonesMost) expect.fail('zones');
-        if (!homes.every((id) => zoneOf.has(id))) expect.fail('a home is no member');
+        if (new Set(replicas.map((id) => zoneOf.get(id))).size !== zonesMost) expect.fail('zones');
+        if (!replicas.every((id) => zoneOf.has(id))) expect.fail('a home is no member');
       }
     }),
     { numRuns: 100 },
@@ -159,10 +159,10 @@ test('owned partitions, homes and isHome say the same', () => {
       const placement = new Placement(layout, layout.replication, hash);
       for (const { id } of layout.members) {
         const owned = placement.ownedPartitions(id);
-        const expected = table(placement).flatMap((homes, i) => (homes.includes(id) ? [i] : []));
+        const expected = table(placement).flatMap((replicas, i) => (replicas.includes(id) ? [i] : []));
         expect(owned).toEqual(expected);
         expect(placement.ownedFraction(id)).toBe(owned.length / layout.partitions);
-        expect(owned.every((partition) => placement.isHome(partition, id))).toBe(true);
+        expect(owned.every((partition) => placement.isReplica(partition, id))).toBe(true);
       }
     }),
     { numRuns: 50 },

@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { joinClocks, type VectorClock } from '../../src/core/causality/clocks.ts';
 import type { VersionedRecord } from '../../src/core/causality/record.ts';
-import { type AnswerGroup, quorumOf, restoreGroupsOf } from '../../src/core/coordinator/consistency-level.ts';
+import { type ResponseGroup, quorumOf, restoreGroupsOf } from '../../src/core/coordinator/consistency-level.ts';
 import { ReadCore, type ReadStep } from '../../src/core/coordinator/read-core.ts';
 import { type NodeId, nodeId, replicaId } from '../../src/core/identity.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
@@ -60,7 +60,7 @@ interface Run {
 type Outcome = { readonly kind: 'answer'; readonly writes: Writes } | { readonly kind: 'unmet' };
 
 /** Plays one read to its end, and checks every step on the way. */
-function read(run: Run, groups: readonly AnswerGroup[], blockingRepair: boolean): Outcome {
+function read(run: Run, groups: readonly ResponseGroup[], blockingRepair: boolean): Outcome {
   const { random, replicas, failPercent, writePercent } = run;
   const core = new ReadCore({
     candidates: replicas.map(({ node }) => node),
@@ -72,14 +72,14 @@ function read(run: Run, groups: readonly AnswerGroup[], blockingRepair: boolean)
     restoreFrom: restoreGroupsOf(groups.map(({ nodes }) => nodes)),
   });
   const inFlight: InFlight[] = [];
-  const answered = new Set<NodeId>();
+  const responded = new Set<NodeId>();
   const asked = new Set<NodeId>();
   const find = (node: NodeId): Replica => {
     const replica = replicas.find((candidate) => candidate.node === node);
     if (replica === undefined) throw new Error(`${node} is no candidate`);
     return replica;
   };
-  const carryOut = (step: ReadStep): void => {
+  const execute = (step: ReadStep): void => {
     if (step.kind === 'ask') {
       for (const node of [...step.records, ...step.digests]) {
         asked.add(node);
@@ -98,19 +98,19 @@ function read(run: Run, groups: readonly AnswerGroup[], blockingRepair: boolean)
     if (events > 300) throw new Error('the read does not end');
     for (;;) {
       const step = core.step();
-      carryOut(step);
+      execute(step);
       if (step.kind === 'answer') {
-        for (const { nodes, answers } of groups) {
-          expect(nodes.filter((node) => answered.has(node)).length).toBeGreaterThanOrEqual(answers);
+        for (const { nodes, responses } of groups) {
+          expect(nodes.filter((node) => responded.has(node)).length).toBeGreaterThanOrEqual(responses);
         }
         const writes = writesOf(step.record);
         if (blockingRepair && writes !== 0) {
-          for (const { nodes, answers } of groups) {
+          for (const { nodes, responses } of groups) {
             const holders = nodes.filter((node) => {
               const replica = find(node);
               return !replica.damaged && (replica.writes & writes) === writes;
             });
-            expect(holders.length).toBeGreaterThanOrEqual(answers);
+            expect(holders.length).toBeGreaterThanOrEqual(responses);
           }
         }
         return { kind: 'answer', writes };
@@ -119,7 +119,7 @@ function read(run: Run, groups: readonly AnswerGroup[], blockingRepair: boolean)
       expect(step.kind).not.toBe('context-not-reached');
       if (step.kind !== 'repair') break;
     }
-    if (random.percent(15)) carryOut(core.hedge());
+    if (random.percent(15)) execute(core.hedge());
     // A write that reaches one replica in the midst of it all.
     const late = random.pick(replicas);
     if (random.percent(writePercent) && !late.damaged) late.writes |= 1 << random.below(8);
@@ -138,22 +138,22 @@ function read(run: Run, groups: readonly AnswerGroup[], blockingRepair: boolean)
       if (lost) core.failed(node, 'timed-out');
       else core.repaired(node);
     } else if (lost) {
-      answered.delete(node);
+      responded.delete(node);
       core.failed(node, 'lost');
     } else if (replica.damaged) {
-      answered.delete(node);
+      responded.delete(node);
       core.failed(node, 'record-damaged');
     } else if (kind === 'record') {
-      answered.add(node);
-      core.answeredRecord(node, recordOf(replica.writes), digestOf(replica.writes));
+      responded.add(node);
+      core.responseRecord(node, recordOf(replica.writes), digestOf(replica.writes));
     } else {
-      answered.add(node);
-      core.answeredDigest(node, digestOf(replica.writes));
+      responded.add(node);
+      core.responseDigest(node, digestOf(replica.writes));
     }
     // What comes twice, or unasked, changes nothing.
-    if (random.percent(10)) core.answeredRecord(nodeId('stranger'), recordOf(255), digestOf(255));
+    if (random.percent(10)) core.responseRecord(nodeId('stranger'), recordOf(255), digestOf(255));
     if (random.percent(10) && !inFlight.some((other) => other.replica === replica)) {
-      core.answeredDigest(node, 'd255');
+      core.responseDigest(node, 'd255');
       core.failed(node, 'lost');
       core.repaired(node);
     }
@@ -165,7 +165,7 @@ const shapes = fc.record({
   n: fc.integer({ min: 1, max: 5 }),
   failPercent: fc.constantFrom(0, 10, 30),
   writePercent: fc.constantFrom(0, 10, 30),
-  damagedPercent: fc.constantFrom(0, 0, 20),
+  corruptPercent: fc.constantFrom(0, 0, 20),
 });
 
 function runOf(shape: {
@@ -173,20 +173,20 @@ function runOf(shape: {
   n: number;
   failPercent: number;
   writePercent: number;
-  damagedPercent: number;
+  corruptPercent: number;
 }): Run {
   const random = new SeededRandom(shape.seed);
   const replicas = Array.from({ length: shape.n }, (_, index) => ({
     node: nodeId(`n${index}`),
     writes: random.percent(30) ? 0 : random.below(256) & random.below(256),
-    damaged: random.percent(shape.damagedPercent),
+    damaged: random.percent(shape.corruptPercent),
   }));
   return { random, replicas, failPercent: shape.failPercent, writePercent: shape.writePercent };
 }
 
 /** All replicas as one group. */
-function groupOf({ replicas }: Run, answers: number): AnswerGroup {
-  return { nodes: replicas.map(({ node }) => node), answers };
+function groupOf({ replicas }: Run, responses: number): ResponseGroup {
+  return { nodes: replicas.map(({ node }) => node), responses };
 }
 
 test('an answer comes from as many replicas as the level needs, and at quorum as many hold it', () => {
@@ -220,7 +220,7 @@ test('two quorum reads in order never go back', () => {
 test('a write that a quorum acknowledged is read at quorum, though records get damaged and are restored', () => {
   fc.assert(
     fc.property(shapes, (shape) => {
-      const run = runOf({ ...shape, damagedPercent: 0 });
+      const run = runOf({ ...shape, corruptPercent: 0 });
       const { random, replicas } = run;
       const quorum = quorumOf(shape.n);
       let acknowledged: Writes = 0;
@@ -234,10 +234,10 @@ test('a write that a quorum acknowledged is read at quorum, though records get d
             replica.writes |= bit;
           }
           acknowledged |= bit;
-          const damaged = random.pick(replicas);
+          const corrupt = random.pick(replicas);
           if (shape.n > 1 && random.percent(50)) {
-            damaged.damaged = true;
-            damaged.writes = 0;
+            corrupt.damaged = true;
+            corrupt.writes = 0;
           }
         }
         const outcome = read(run, [groupOf(run, quorum)], true);
@@ -255,12 +255,12 @@ test('while the owners change, no quorum read goes back: first the old owners an
       fc.integer({ min: 1, max: 31 }),
       fc.integer({ min: 1, max: 31 }),
       (shape, some, others) => {
-        const run = runOf({ ...shape, n: 5, damagedPercent: 0 });
+        const run = runOf({ ...shape, n: 5, corruptPercent: 0 });
         const nodes = run.replicas.map(({ node }) => node);
-        const [before, after] = [some, others].map((bits): AnswerGroup => {
+        const [before, after] = [some, others].map((bits): ResponseGroup => {
           const owners = nodes.filter((_, at) => (bits & (1 << at)) !== 0);
-          return { nodes: owners, answers: quorumOf(owners.length) };
-        }) as [AnswerGroup, AnswerGroup];
+          return { nodes: owners, responses: quorumOf(owners.length) };
+        }) as [ResponseGroup, ResponseGroup];
         let seen: Writes = 0;
         for (const groups of [[before], [before, after], [before, after], [after]]) {
           const owners = groups.flatMap((group) => group.nodes);

@@ -176,23 +176,23 @@ test('a record comes back from its bytes, and equal records are equal bytes', ()
 });
 
 /** Changes of bytes: an index and what is put there. */
-const anyDamage = fc.array(fc.tuple(fc.nat(400), fc.nat(255)), { minLength: 1, maxLength: 6 });
+const anyCorruption = fc.array(fc.tuple(fc.nat(400), fc.nat(255)), { minLength: 1, maxLength: 6 });
 
 test('what a decoder cannot read it refuses, and in no other way', () => {
   let accepted = 0;
   fc.assert(
-    fc.property(anyHistory(true), anyDamage, fc.nat(8), (history, damage, cut) => {
+    fc.property(anyHistory(true), anyCorruption, fc.nat(8), (history, corruption, cut) => {
       const last = history.records[history.records.length - 1] as VersionedRecord;
       const record = cut % 2 === 0 ? last : closeEpochs(last, () => 1 + (cut % 5));
       const bytes = encodeRecord(record, crc32);
-      for (const [at, byte] of damage) bytes[at % bytes.length] = byte;
-      const damaged = bytes.subarray(0, bytes.length - (cut > 4 ? cut : 0));
+      for (const [at, byte] of corruption) bytes[at % bytes.length] = byte;
+      const corrupt = bytes.subarray(0, bytes.length - (cut > 4 ? cut : 0));
       // A checksum that always agrees, so that the damage reaches the decoder.
-      const body = damaged.subarray(0, Math.max(0, damaged.length - 4));
-      const stored = damaged.length < 4 ? 0 : new DataView(damaged.slice(-4).buffer).getUint32(0, true);
+      const body = corrupt.subarray(0, Math.max(0, corrupt.length - 4));
+      const stored = corrupt.length < 4 ? 0 : new DataView(corrupt.slice(-4).buffer).getUint32(0, true);
       for (const decode of [decodeRecord, decodeRecordClock]) {
         try {
-          const read = decode(damaged, () => stored);
+          const read = decode(corrupt, () => stored);
           // What it accepts is canonical: it has these bytes and no others.
           if ('versions' in read) {
             accepted++;
@@ -203,7 +203,7 @@ test('what a decoder cannot read it refuses, and in no other way', () => {
         }
       }
       expect(['context', 'invalid']).toContain(
-        decodeContext(damaged, body.subarray(1, 9), () => stored).kind,
+        decodeContext(corrupt, body.subarray(1, 9), () => stored).kind,
       );
     }),
     { numRuns: 5000 },

@@ -11,14 +11,14 @@ import { unthrottled } from '../../src/core/rate-limit/throttle.ts';
 import { isInRange } from '../../src/core/scan/key-range.ts';
 import type { ScanPosition } from '../../src/core/scan/resume-token.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
-import type { PageAnswer } from '../../src/scan/page-client.ts';
+import type { PageResponse } from '../../src/scan/page-client.ts';
 import type { PageRequest } from '../../src/scan/partition-pages.ts';
 import type { PartitionScanDependencies } from '../../src/scan/partition-scan.ts';
 import { type FoundKeys, scanRange, scanStart } from '../../src/scan/range-scan.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 const partitions = 4;
-const homes = ['n1', 'n2', 'n3'].map(nodeId);
+const primaries = ['n1', 'n2', 'n3'].map(nodeId);
 const wholeRange = { from: Uint8Array.of(0), to: Uint8Array.of(200) };
 
 /** By key, the number of its record. A key lies in the partition of its last two bits. */
@@ -28,7 +28,7 @@ const held: fc.Arbitrary<Held> = fc
   .dictionary(fc.nat(60).map(String), fc.integer({ min: 1, max: 4 }), { maxKeys: 50 })
   .map((records) => new Map(Object.entries(records).map(([key, record]) => [Number(key), record])));
 
-function pageOf(records: Held, request: PageRequest, random: SeededRandom): PageAnswer {
+function pageOf(records: Held, request: PageRequest, random: SeededRandom): PageResponse {
   if (random.percent(15)) return { kind: 'failed', reason: random.pick(['lost', 'timed-out', 'overloaded']) };
   const own = [...records]
     .filter(([key]) => key % partitions === request.partition)
@@ -58,10 +58,10 @@ test('a value on a majority is found once, in order, with any breaks; a deletion
       fc.tuple(held, held, held),
       fc.record({ isLevel: fc.boolean(), records: fc.boolean(), reverse: fc.boolean() }),
       fc.nat(),
-      async (all, { isLevel, records, reverse }, seed) => {
+      async (all, { isLevel: isInSync, records, reverse }, seed) => {
         const range = { ...wholeRange, reverse };
         const random = new SeededRandom(seed);
-        const replicas = new Map(homes.map((home, at) => [home, isLevel ? all[0] : (all[at] as Held)]));
+        const replicas = new Map(primaries.map((replica, at) => [replica, isInSync ? all[0] : (all[at] as Held)]));
         const env = { ...systemEnv(), timers: { ...systemEnv().timers, after: soon } };
         const dependencies: PartitionScanDependencies = {
           env,
@@ -72,7 +72,7 @@ test('a value on a majority is found once, in order, with any breaks; a deletion
           reached: () => Promise.resolve(),
           throttle: unthrottled,
         };
-        const newest = (key: number, nodes: readonly NodeId[] = homes): number =>
+        const newest = (key: number, nodes: readonly NodeId[] = primaries): number =>
           Math.max(...nodes.map((node) => replicas.get(node)?.get(key) ?? 0));
         const found: [partition: number, key: number, record: number | undefined][] = [];
         let from: ScanPosition | undefined = scanStart;
@@ -80,7 +80,7 @@ test('a value on a majority is found once, in order, with any breaks; a deletion
           const scan: AsyncGenerator<FoundKeys<number>> = scanRange<number>(
             dependencies,
             {
-              ownersOf: () => ({ ownerClass: 3, groups: [{ nodes: homes, answers: 2 }], layoutVersion: 1 }),
+              ownersOf: () => ({ ownerClass: 3, groups: [{ nodes: primaries, responses: 2 }], layoutVersion: 1 }),
               range,
               from,
               records,
@@ -113,7 +113,7 @@ test('a value on a majority is found once, in order, with any breaks; a deletion
         expect(found).toEqual(sorted);
         for (let key = 0; key <= 60; key++) {
           const record = newest(key);
-          const holders = homes.filter((node) => replicas.get(node)?.get(key) === record).length;
+          const holders = primaries.filter((node) => replicas.get(node)?.get(key) === record).length;
           if (holders < 2) continue;
           const row = found.find((each) => each[1] === key);
           if (record % 2 === 0) expect(row).toBeUndefined();

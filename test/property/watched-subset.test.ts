@@ -38,7 +38,7 @@ test('two that listen to each other have helpers in common, and one more member 
   const before = new Map(nodes.map((node) => [node, new Set(watchedSubset(node, nodes, 32))]));
   for (const [node, watched] of before) {
     for (const other of watched) {
-      const common = [...watched].filter((helper) => before.get(other)?.has(helper));
+      const common = [...watched].filter((prober) => before.get(other)?.has(prober));
       expect(common.length, `${node} and ${other}`).toBeGreaterThanOrEqual(15);
     }
   }

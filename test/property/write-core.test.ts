@@ -5,8 +5,8 @@
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import type { AnswerGroup } from '../../src/core/coordinator/consistency-level.ts';
-import { type StandIn, WriteCore } from '../../src/core/coordinator/write-core.ts';
+import type { ResponseGroup } from '../../src/core/coordinator/consistency-level.ts';
+import { type FallbackNode, WriteCore } from '../../src/core/coordinator/write-core.ts';
 import { type NodeId, nodeId } from '../../src/core/identity.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
@@ -17,31 +17,31 @@ class Copies {
   readonly acked = new Set<NodeId>();
   readonly hinted = new Set<NodeId>();
 
-  meets(groups: readonly AnswerGroup[], others: ReadonlySet<NodeId> = new Set()): boolean {
+  meets(groups: readonly ResponseGroup[], others: ReadonlySet<NodeId> = new Set()): boolean {
     const has = (node: NodeId): boolean => this.acked.has(node) || this.hinted.has(node) || others.has(node);
-    return groups.every(({ nodes, answers }) => nodes.filter(has).length >= answers);
+    return groups.every(({ nodes, responses }) => nodes.filter(has).length >= responses);
   }
 }
 
 /** Whether `count` more of these homes could make up the level. Tries them all. */
 function couldMeet(
   copies: Copies,
-  groups: readonly AnswerGroup[],
+  groups: readonly ResponseGroup[],
   awaited: ReadonlySet<NodeId>,
   missing: readonly NodeId[],
   count: number,
 ): boolean {
   if (copies.meets(groups, awaited)) return true;
   if (count === 0) return false;
-  return missing.some((home, at) =>
-    couldMeet(copies, groups, new Set([...awaited, home]), missing.slice(at + 1), count - 1),
+  return missing.some((replica, at) =>
+    couldMeet(copies, groups, new Set([...awaited, replica]), missing.slice(at + 1), count - 1),
   );
 }
 
 interface Shape {
   readonly seed: number;
   /** Of each group, the homes in it as bits, and how many of them must answer. */
-  readonly groups: readonly { readonly bits: number; readonly answers: number }[];
+  readonly groups: readonly { readonly bits: number; readonly responses: number }[];
   readonly fallbacks: number;
   readonly downPercent: number;
   readonly failPercent: number;
@@ -49,17 +49,17 @@ interface Shape {
 
 function play({ seed, groups: drawn, fallbacks: fallbackCount, downPercent, failPercent }: Shape): void {
   const random = new SeededRandom(seed);
-  const groups = drawn.map(({ bits, answers }): AnswerGroup => {
+  const groups = drawn.map(({ bits, responses }): ResponseGroup => {
     const nodes = [...names].filter((_, at) => (bits & (1 << at)) !== 0).map(nodeId);
-    return { nodes, answers: 1 + (answers % nodes.length) };
+    return { nodes, responses: 1 + (responses % nodes.length) };
   });
-  const homes = [...new Set(groups.flatMap(({ nodes }) => nodes))];
+  const replicas = [...new Set(groups.flatMap(({ nodes }) => nodes))];
   const fallbacks = Array.from({ length: fallbackCount }, (_, at) => nodeId(`f${at}`));
-  const down = fallbackCount === 0 ? [] : homes.filter(() => random.percent(downPercent));
-  const core = new WriteCore({ homes, groups, syncedOnly: false, fallbacks, down });
+  const down = fallbackCount === 0 ? [] : replicas.filter(() => random.percent(downPercent));
+  const core = new WriteCore({ homes: replicas, groups, syncedOnly: false, fallbacks, down });
   const copies = new Copies();
-  const silent = new Set(homes);
-  const asked: StandIn[] = [];
+  const silent = new Set(replicas);
+  const asked: FallbackNode[] = [];
   /** Homes that can have a hint, and have none. */
   const hintable = new Set(down);
   let fallbacksLeft = fallbackCount;
@@ -74,36 +74,36 @@ function play({ seed, groups: drawn, fallbacks: fallbackCount, downPercent, fail
       expect(couldMeet(copies, groups, awaited, [...hintable], fallbacksLeft)).toBe(false);
       return;
     }
-    for (const standIn of core.standIns()) {
-      const { target } = standIn;
+    for (const fallbackNode of core.fallbackNodes()) {
+      const { target } = fallbackNode;
       expect(hintable.delete(target)).toBe(true);
       expect(copies.acked.has(target) || copies.hinted.has(target)).toBe(false);
-      asked.push(standIn);
+      asked.push(fallbackNode);
       fallbacksLeft--;
     }
     // Something is on its way, or the core would have ended.
     expect(silent.size + asked.length).toBeGreaterThan(0);
     if (random.below(silent.size + asked.length) < silent.size) {
-      const home = random.pick([...silent]);
-      silent.delete(home);
-      const isAsked = asked.some(({ target }) => target === home);
+      const replica = random.pick([...silent]);
+      silent.delete(replica);
+      const isAsked = asked.some(({ target }) => target === replica);
       if (!random.percent(failPercent)) {
-        core.acknowledged(home, true);
-        copies.acked.add(home);
-        copies.hinted.delete(home);
-        hintable.delete(home);
+        core.acknowledged(replica, true);
+        copies.acked.add(replica);
+        copies.hinted.delete(replica);
+        hintable.delete(replica);
       } else if (random.percent(70)) {
-        core.failed(home, 'lost', true);
-        if (!isAsked && !copies.hinted.has(home)) hintable.add(home);
+        core.failed(replica, 'lost', true);
+        if (!isAsked && !copies.hinted.has(replica)) hintable.add(replica);
       } else {
-        core.failed(home, 'refused');
-        hintable.delete(home);
+        core.failed(replica, 'refused');
+        hintable.delete(replica);
       }
     } else {
-      const [standIn] = asked.splice(random.below(asked.length), 1) as [StandIn];
-      const { fallback, target } = standIn;
+      const [fallbackNode] = asked.splice(random.below(asked.length), 1) as [FallbackNode];
+      const { fallback, target } = fallbackNode;
       if (random.percent(failPercent)) {
-        core.standInFailed(fallback, 'overloaded');
+        core.fallbackFailed(fallback, 'overloaded');
         if (!copies.acked.has(target)) hintable.add(target);
       } else {
         core.stoodIn(fallback);
@@ -113,7 +113,7 @@ function play({ seed, groups: drawn, fallbacks: fallbackCount, downPercent, fail
   }
 }
 
-const group = fc.record({ bits: fc.integer({ min: 1, max: 127 }), answers: fc.nat({ max: 6 }) });
+const group = fc.record({ bits: fc.integer({ min: 1, max: 127 }), responses: fc.nat({ max: 6 }) });
 
 test('a write ends when each of its groups has what it needs, or no longer can', () => {
   fc.assert(
@@ -143,15 +143,15 @@ test('one node in both groups stands in place of two: its hint is asked for firs
   const core = new WriteCore({
     homes: [A, B, C, D],
     groups: [
-      { nodes: [A, B, C], answers: 2 },
-      { nodes: [A, C, D], answers: 2 },
+      { nodes: [A, B, C], responses: 2 },
+      { nodes: [A, C, D], responses: 2 },
     ],
     syncedOnly: false,
     fallbacks: [E, F],
     down: [B, C, D],
   });
   core.acknowledged(A, true);
-  expect(core.standIns()).toEqual([{ fallback: E, target: C }]);
+  expect(core.fallbackNodes()).toEqual([{ fallback: E, target: C }]);
   core.stoodIn(E);
   expect([core.step().kind, core.hinted]).toEqual(['done', 1]);
 });

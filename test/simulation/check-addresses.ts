@@ -34,7 +34,7 @@ export async function checkAddresses({
     for (const connection of [...connections]) {
       const result = await connection.clusterStatus({ timeoutMs: 8_000 });
       if (result.kind === 'failed') return `${connection.node} does not respond: ${result.message}`;
-      const members = result.answer.status?.members ?? [];
+      const members = result.response.status?.members ?? [];
       const stale = members.find((one) => one.state !== MemberState.MEMBER_STATE_WAITING && isOutdated(one));
       if (stale !== undefined)
         return `${connection.node} reports ${stale.id} at its old address ${stale.peerAddress}`;

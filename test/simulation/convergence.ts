@@ -82,8 +82,8 @@ export class Convergence {
       'every node is quiet for a moment',
     );
     if (membersChange) {
-      const stray = time.seldom(lookMs, () => cluster.stray);
-      await time.until(() => stray() === undefined, boundMs, 'records lie with their owners only', stray);
+      const misplaced = time.seldom(lookMs, () => cluster.misplaced);
+      await time.until(() => misplaced() === undefined, boundMs, 'records lie with their owners only', misplaced);
     }
     const workBefore = cluster.work;
     const collectingBefore = new Set(keys.filter((key) => cluster.isBeingCollected(key)).map(pathOf));

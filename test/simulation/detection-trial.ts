@@ -7,7 +7,7 @@
  */
 
 import type { DetectionTrial } from './plan/seed-plan.ts';
-import type { Judgement } from './world/cluster.ts';
+import type { Assessment } from './world/cluster.ts';
 
 /** A failure is known everywhere by then. */
 export const noticedWithinMs = 10_000;
@@ -25,7 +25,7 @@ const separatedMs = 5_500;
 export interface TrialGround {
   readonly nodes: readonly string[];
   readonly nowMs: () => number;
-  readonly judgements: () => readonly Judgement[];
+  readonly assessments: () => readonly Assessment[];
   readonly kill: (node: string, how: 'process' | 'power') => void;
   readonly start: (node: string) => void;
   readonly separate: (a: string, b: string, on: boolean) => void;
@@ -48,10 +48,10 @@ export async function runTrial(
 
 /** Waits until every node takes every other for up. */
 export async function allUp(
-  ground: Pick<TrialGround, 'nowMs' | 'judgements' | 'unready' | 'until'>,
+  ground: Pick<TrialGround, 'nowMs' | 'assessments' | 'unready' | 'until'>,
 ): Promise<void> {
   const boundMs = ground.nowMs() + upAgainWithinMs;
-  const isWell = (): boolean => ground.unready() === undefined && ground.judgements().length === 0;
+  const isWell = (): boolean => ground.unready() === undefined && ground.assessments().length === 0;
   await ground.until(isWell, boundMs, 'every node is up for every other');
 }
 
@@ -60,7 +60,7 @@ async function death(victim: string, how: 'process' | 'power', ground: TrialGrou
   const others = ground.nodes.filter((node) => node !== victim);
   ground.kill(victim, how);
   const unaware = (): readonly string[] => {
-    const failed = ground.judgements().filter(({ state }) => state === 'failed');
+    const failed = ground.assessments().filter(({ state }) => state === 'failed');
     accuse(
       failed.filter(({ node }) => node !== victim),
       ground,
@@ -92,7 +92,7 @@ async function separation(a: string, b: string, ground: TrialGround): Promise<vo
   ground.separate(a, b, true);
   const look = (): boolean => {
     accuse(
-      ground.judgements().filter(({ state }) => state === 'failed'),
+      ground.assessments().filter(({ state }) => state === 'failed'),
       ground,
     );
     return ground.nowMs() > untilMs;
@@ -102,7 +102,7 @@ async function separation(a: string, b: string, ground: TrialGround): Promise<vo
 }
 
 /** Nobody may be FAILED who runs and is heard by most. */
-export function accuse(failed: readonly Judgement[], { violate }: Pick<TrialGround, 'violate'>): void {
+export function accuse(failed: readonly Assessment[], { violate }: Pick<TrialGround, 'violate'>): void {
   for (const { by, node, reason } of failed)
     violate('no-false-failure', `${node} runs, and is FAILED for ${by}: ${reason}`);
 }

@@ -63,7 +63,7 @@ export class LockHolders {
       const sentMs = time.nowMs;
       const put = await random.pick(nodes).put(acquire, options);
       if (put.kind === 'failed') continue;
-      const { applied, revision: token = 0, context } = put.answer;
+      const { applied, revision: token = 0, context } = put.response;
       if (applied !== true) {
         this.#history.rejections.push({ token, atMs: sentMs });
         continue;
@@ -78,7 +78,7 @@ export class LockHolders {
           .pick(nodes)
           .touch(TouchRequest.fromPartial({ key, expiry, context }), options);
         tenure.freeByMs = time.nowMs + ttlMs;
-        if (touch.kind === 'answered' && touch.answer.applied) tenure.untilMs = renewedMs + ttlMs - driftMs;
+        if (touch.kind === 'answered' && touch.response.applied) tenure.untilMs = renewedMs + ttlMs - driftMs;
       }
       if (random.percent(60)) continue;
       tenure.untilMs = Math.min(tenure.untilMs, time.nowMs);

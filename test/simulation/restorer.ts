@@ -99,7 +99,7 @@ export class Restorer {
     const request = PutRequest.fromPartial({ key: { bucket, key: Buffer.from(key) }, value, condition });
     return this.#retry(`put ${key}`, async (node) => {
       const result = await node.put(request, options);
-      return result.kind === 'answered' ? result.answer : undefined;
+      return result.kind === 'answered' ? result.response : undefined;
     });
   }
 
@@ -117,7 +117,7 @@ export class Restorer {
   async #isNew(): Promise<boolean> {
     const request = { key: { bucket, key: Buffer.from('a') }, options: undefined };
     const result = await (this.#random as SeededRandom).pick(this.#nodes).get(request, options);
-    return result.kind === 'answered' && result.answer.versions.length === 0;
+    return result.kind === 'answered' && result.response.versions.length === 0;
   }
 
   #export(): Promise<readonly ExportedRecord[]> {

@@ -8,7 +8,7 @@ import type { SeedResult } from './seed-result.ts';
 import { runSeed } from './simulation.ts';
 
 /** gRPC: INVALID_ARGUMENT, FAILED_PRECONDITION: clients of the workload ask for what has to be refused, too. */
-const refusals = new Set([3, 9]);
+const rejections = new Set([3, 9]);
 
 /** The `retrier` clients give some puts up after 1 to 8 ms, and send them again. No other deadline is so short. */
 function isGivenUpOnPurpose({ outcome, invokedMs, returnedMs }: Attempt): boolean {
@@ -36,7 +36,7 @@ test.each([3, 159])(
       attempts.filter(
         (attempt) =>
           attempt.outcome.kind !== 'done' &&
-          !refusals.has(attempt.outcome.code) &&
+          !rejections.has(attempt.outcome.code) &&
           !isGivenUpOnPurpose(attempt),
       ),
     );

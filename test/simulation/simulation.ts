@@ -54,7 +54,7 @@ const settleMs = 1_500;
 /** All replicas are looked at so often, to see whether they are equal. */
 const lookMs = 20;
 /** All nodes are asked so often what they think of each other. */
-const judgeMs = 250;
+const checkMs = 250;
 
 /** Runs the plan. Never rejects: what goes wrong inside is in the result. Only one simulation at a time in a process. */
 export async function runSeed(plan: SeedPlan, options: SimulationOptions = {}): Promise<SeedResult> {
@@ -102,8 +102,8 @@ class Simulation {
       trace,
       randomFor: (name) => new SeededRandom(plan.seed * 0x1_0000 + hashOf(name)),
     };
-    const onDefect = (node: string, problem: string): void => this.violate('defect', `${node}: ${problem}`);
-    this.#cluster = new Cluster(this.#world, plan, onDefect, programOf);
+    const onBug = (node: string, problem: string): void => this.violate('defect', `${node}: ${problem}`);
+    this.#cluster = new Cluster(this.#world, plan, onBug, programOf);
     this.#clientEnv = new SimulatedEnv(this.#world, {
       owner: this.#clientOwner,
       clock: new SimulatedClock(scheduler, { wallOffsetMicros: 0, driftPpm: 0 }),
@@ -125,7 +125,7 @@ class Simulation {
     cluster.startAll();
     await this.#time.until(() => this.#time.nowMs >= settleMs, settleMs + 1, 'time passes');
     const { faults } = cluster;
-    const stopWatching = this.#plan.profile === 'quiet' ? this.#watchJudgements() : undefined;
+    const stopWatching = this.#plan.profile === 'quiet' ? this.#watchAssessments() : undefined;
     faults.schedule(this.#plan, scheduler.nowMicros);
     this.#startOperators();
     const onlookers = this.#onlookers();
@@ -168,7 +168,7 @@ class Simulation {
     await onlookers.stop();
     const ground = this.#trialGround();
     await allUp(ground);
-    const healthy = this.#watchJudgements();
+    const healthy = this.#watchAssessments();
     await endLinearizable({
       keys: this.#keys(true),
       cluster,
@@ -326,14 +326,14 @@ class Simulation {
     return {
       nodes: this.#plan.nodes,
       nowMs: () => this.#time.nowMs,
-      judgements: this.#time.seldom(lookMs, () => cluster.judgements()),
+      assessments: this.#time.seldom(lookMs, () => cluster.assessments()),
       kill: (node, how) => cluster.kill(node, how),
       start: (node) => cluster.start(node),
       separate: (a, b, on) => cluster.separate(a, b, on),
       unready: () => cluster.unready,
       until: (condition, boundMs, what) =>
         this.#time.until(condition, boundMs, what, () => {
-          const [one] = cluster.judgements();
+          const [one] = cluster.assessments();
           return one === undefined ? undefined : `${one.node} is ${one.state} for ${one.by}: ${one.reason}`;
         }),
       violate: (checker, message) => {
@@ -344,7 +344,7 @@ class Simulation {
   }
 
   /** From now on nobody may be taken for failed, until the result is called. */
-  #watchJudgements(): () => void {
+  #watchAssessments(): () => void {
     let over = false;
     const ground = this.#trialGround();
     const look = (): void => {
@@ -354,11 +354,11 @@ class Simulation {
         this.#time.nowMs >= this.#healedMs && this.#time.nowMs < this.#healedMs + silenceOfFaultsMs;
       if (!isOfFaults)
         accuse(
-          this.#cluster.judgements().filter(({ state }) => state === 'failed'),
+          this.#cluster.assessments().filter(({ state }) => state === 'failed'),
           ground,
         );
       this.#scheduler.at(
-        this.#scheduler.nowMicros + judgeMs * 1000,
+        this.#scheduler.nowMicros + checkMs * 1000,
         this.#clientOwner,
         eventKind.client,
         look,
@@ -401,7 +401,7 @@ class Simulation {
     for (const { bucket, key } of this.#keys()) {
       const observed = this.#cluster.observed(bucket, key);
       const all = attempts.get(`${bucket}/${key}`) ?? [];
-      const isAnyNumber = observed.homesLeast !== undefined;
+      const isAnyNumber = observed.replicasLeast !== undefined;
       keys.push({
         bucket,
         key,

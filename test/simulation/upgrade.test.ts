@@ -59,10 +59,10 @@ test('a new storage format is taken when the last node can read it, and then the
   const taken = told.filter(({ text }) => text.includes(`takes storage format ${nextFormat}`));
   expect(new Set(taken.map(({ at }) => at))).toEqual(new Set(nodes));
   for (const { atMs } of taken) expect(atMs).toBeGreaterThan(lastMs);
-  const refused = told.filter(
+  const rejected = told.filter(
     ({ text }) => text.includes('could not start: ') && text.includes(`has storage format ${nextFormat}`),
   );
-  expect(refused.map(({ at }) => at)).toEqual(['n1']);
+  expect(rejected.map(({ at }) => at)).toEqual(['n1']);
 });
 
 test('a node that was down may come back with its earlier release, though the others have been upgraded since', async () => {

@@ -11,14 +11,14 @@ const levelWithinMs = 60_000;
 const awaitedMs = 400_000;
 const valueBytes = 100;
 
-const withoutComparisons = ['anti_entropy.enabled=false', 'reads.repair_chance=0'];
+const withoutExchanges = ['anti_entropy.enabled=false', 'reads.repair_chance=0'];
 const withoutHints = ['hints.bytes_max=0', 'reads.repair_chance=0'];
 
 export const hints: Campaign = {
   name: 'hints',
   describes: 'a node is down for 60 s of writes: hints alone bring it level',
   defaults: { seconds: 60, keys: 12_000, rounds: 1 },
-  run: (options) => absence(options, withoutComparisons, 'hints'),
+  run: (options) => absence(options, withoutExchanges, 'hints'),
 };
 
 export const antiEntropy: Campaign = {

@@ -63,9 +63,9 @@ export class AddingClient {
   }
 
   async #ask(operation: JsonObject): Promise<JsonObject> {
-    const answer = await this.#testee.ask({ client: 'adding', adder: 'adder', ...operation }, endWithinMs);
-    if ('ok' in answer) return answer.ok;
-    throw new Error(`${this.language}: ${JSON.stringify(answer.error)}`);
+    const response = await this.#testee.ask({ client: 'adding', adder: 'adder', ...operation }, endWithinMs);
+    if ('ok' in response) return response.ok;
+    throw new Error(`${this.language}: ${JSON.stringify(response.error)}`);
   }
 }
 

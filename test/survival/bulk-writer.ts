@@ -83,11 +83,11 @@ async function writeOnce(
   });
   const strength = { $case: 'consistency', value: level } as const;
   const failed: (string | undefined)[] = keys.map(() => 'no answer');
-  const answers = node.keyValue.batchWrite(
+  const responses = node.keyValue.batchWrite(
     { mutations, options: { strength, ...(buffered && { durability: Durability.DURABILITY_BUFFERED }) } },
     { signal: AbortSignal.timeout(attemptMs) },
   );
-  for await (const { index, status } of answers) failed[index] = status?.message;
+  for await (const { index, status } of responses) failed[index] = status?.message;
   return failed;
 }
 

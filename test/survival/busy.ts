@@ -31,7 +31,7 @@ export const busy: Campaign = {
       level: ConsistencyLevel.CONSISTENCY_LEVEL_ALL,
     });
     const own: Buffer[] = [];
-    for (const key of keys) if ((await cluster.homesOf(key)).includes(victim.id)) own.push(key);
+    for (const key of keys) if ((await cluster.replicasOf(key)).includes(victim.id)) own.push(key);
     say(`${own.length} keys are read at ONE through ${victim.id}, which holds them`);
     const failed: StateSeen[] = [];
     const suspected: StateSeen[] = [];
@@ -115,11 +115,11 @@ class Readers {
         key: this.#keys[(at + next) % this.#keys.length] as Buffer,
       }));
       try {
-        const answers = this.#node.keyValue.batchGet(
+        const responses = this.#node.keyValue.batchGet(
           { keys, options: { strength } },
           { signal: AbortSignal.timeout(10_000) },
         );
-        for await (const { status } of answers) if (status === undefined) this.done++;
+        for await (const { status } of responses) if (status === undefined) this.done++;
       } catch {
         // It has more to do than it can: that is what this is for.
         await pause(10);

@@ -1,7 +1,7 @@
 /** A process with one of the client libraries that counts: the program that also plays the cases of clients/conformance. */
 
 import { flagsOf, folderOf, type Language, testeeOf } from '../../clients/conformance/languages.ts';
-import { type Answer, Testee } from '../../clients/conformance/testee.ts';
+import { type Response, Testee } from '../../clients/conformance/testee.ts';
 import { pause } from '../chaos/program.ts';
 import type { CountingBoard } from './counting-board.ts';
 
@@ -10,7 +10,7 @@ const inFlight = 32;
 /** Longer than a node stands still, and than a client takes to notice. */
 const timeoutMs = 120_000;
 const attempts = 1_000;
-const answerWithinMs = timeoutMs + 30_000;
+const responseWithinMs = timeoutMs + 30_000;
 const againMs = 100;
 
 export class CountingClient {
@@ -57,18 +57,18 @@ export class CountingClient {
   async #countInTurn(board: CountingBoard): Promise<void> {
     for (let slice = board.take(this.#name); slice !== undefined; slice = board.take(this.#name)) {
       const key = Buffer.from(slice.key).toString('base64');
-      const answer = await this.#ask({ op: 'merge', bucket: 'default', type: 'counter', key, number: '1' });
+      const response = await this.#ask({ op: 'merge', bucket: 'default', type: 'counter', key, number: '1' });
       slice.faults.add(board.fault);
-      if ('ok' in answer) slice.acknowledged++;
-      else if (answer.error['outcome'] === 'UNKNOWN') slice.unknown++;
-      else if (answer.error['outcome'] === 'NOT_APPLIED') {
+      if ('ok' in response) slice.acknowledged++;
+      else if (response.error['outcome'] === 'UNKNOWN') slice.unknown++;
+      else if (response.error['outcome'] === 'NOT_APPLIED') {
         board.giveBack();
         await pause(againMs);
-      } else throw new Error(`${this.#name}: ${JSON.stringify(answer.error)}`);
+      } else throw new Error(`${this.#name}: ${JSON.stringify(response.error)}`);
     }
   }
 
-  #ask(operation: Parameters<Testee['ask']>[0]): Promise<Answer> {
-    return this.#testee.ask({ client: 'counting', ...operation }, answerWithinMs);
+  #ask(operation: Parameters<Testee['ask']>[0]): Promise<Response> {
+    return this.#testee.ask({ client: 'counting', ...operation }, responseWithinMs);
   }
 }

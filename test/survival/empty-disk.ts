@@ -13,7 +13,7 @@ import { waitFor } from './survival-cluster.ts';
 
 const votesWithinSeconds = 60;
 const operationsPerSecond = 500;
-const answeredShareMin = 0.9;
+const respondedShareMin = 0.9;
 /** Of the keys that an average node owns. */
 const copiedShareMin = 0.8;
 const copies = 3;
@@ -63,7 +63,7 @@ export const emptiedDisk: Campaign = {
       atLeast(
         'operations that were answered',
         operations,
-        answeredShareMin * operationsPerSecond * seconds,
+        respondedShareMin * operationsPerSecond * seconds,
         '',
       ),
       atLeast('keys that it copied in blocks', Number(copied), (copiedShareMin * keys * copies) / nodes, ''),

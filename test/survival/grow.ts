@@ -20,7 +20,7 @@ export const grow: Campaign = {
     await world.see(() => growing.remove(growing.members[1] as RealNode));
     await world.see(() => {
       const lost = growing.members[1] as RealNode;
-      return growing.replaceLost(lost, () => world.judged.lostDisk(lost));
+      return growing.replaceLost(lost, () => world.checked.lostDisk(lost));
     });
     return await world.end();
   },

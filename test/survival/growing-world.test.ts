@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
-import type { AnswerLog } from './response-log.ts';
+import type { ResponseLog } from './response-log.ts';
 import type { Figure } from './campaign.ts';
 import type { ChangeSeen } from './growing-cluster.ts';
-import { changeFigures, judgementFigures, worstFigures } from './growing-world.ts';
+import { changeFigures, assessmentFigures, worstFigures } from './growing-world.ts';
 
 /** One read and one write each 10 ms for ten seconds, which take so long from the fifth second on. */
-function answers(laterMs: number): AnswerLog {
+function responses(laterMs: number): ResponseLog {
   const endedMs = Array.from({ length: 2_000 }, (_, index) => Math.floor(index / 2) * 10);
   return {
     endedMs: Float64Array.from(endedMs),
@@ -30,17 +30,17 @@ const broken = (figures: readonly Figure[]): readonly string[] =>
 
 test('a change that keeps all promises, and what each broken one is called', () => {
   const sizes = { records: 1_000, seconds: 3 };
-  expect(broken(changeFigures(seen, answers(3), sizes))).toEqual([]);
-  expect(broken(changeFigures(seen, answers(5), sizes))).toEqual([
+  expect(broken(changeFigures(seen, responses(3), sizes))).toEqual([]);
+  expect(broken(changeFigures(seen, responses(5), sizes))).toEqual([
     'n4 joins: p99 of reads meanwhile',
     'n4 joins: p99 of writes meanwhile',
   ]);
   // A fifth more than 750.
-  expect(broken(changeFigures({ ...seen, moved: 901 }, answers(2), sizes))).toEqual([
+  expect(broken(changeFigures({ ...seen, moved: 901 }, responses(2), sizes))).toEqual([
     'n4 joins: records moved',
   ]);
   const slow = { ...seen, endedMs: 65_001, bothMs: 5_001 };
-  expect(broken(changeFigures(slow, answers(2), sizes))).toEqual([
+  expect(broken(changeFigures(slow, responses(2), sizes))).toEqual([
     'n4 joins: time',
     'n4 joins: time in which old and new owners decide',
   ]);
@@ -48,7 +48,7 @@ test('a change that keeps all promises, and what each broken one is called', () 
 
 test('of many changes the worst of each figure is judged', () => {
   const changes = [seen, { ...seen, bothMs: 6_000 }, { ...seen, moved: 901 }, seen];
-  expect(broken(worstFigures('of all changes', changes, answers(2), 1_000))).toEqual([
+  expect(broken(worstFigures('of all changes', changes, responses(2), 1_000))).toEqual([
     'most of all changes: records moved, of the share',
     'most of all changes: time in which old and new owners decide',
   ]);
@@ -57,10 +57,10 @@ test('of many changes the worst of each figure is judged', () => {
 test('each kind of broken promise has a row, and so has a run in which nothing was judged', () => {
   const counts = { acknowledged: 500, unknown: 0, notApplied: 0, readsDone: 500, readsFailed: 0 };
   const none = { lost: [], untrue: [], other: [] };
-  expect(broken(judgementFigures(none, { counts }, 0))).toEqual([]);
+  expect(broken(assessmentFigures(none, { counts }, 0))).toEqual([]);
   const other = ['quorum-reads-never-go-back: default/k: read 7 knew', 'replicas-converge: default/k: n1'];
   const all = { lost: ['acknowledged-not-lost: default/k'], untrue: ['error-reports: default/k'], other };
-  expect(broken(judgementFigures(all, { counts: { ...counts, readsDone: 0 } }, 1))).toEqual([
+  expect(broken(assessmentFigures(all, { counts: { ...counts, readsDone: 0 } }, 1))).toEqual([
     'judged reads that were answered',
     'acknowledged writes lost',
     'keys of the first filling that cannot be read',

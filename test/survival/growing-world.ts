@@ -9,7 +9,7 @@ import { CHAOS_CLUSTER_ID } from '../chaos/chaos-cluster.ts';
 import { ChaosLoad, type Findings } from '../chaos/chaos-load.ts';
 import { pause } from '../chaos/program.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
-import { type AnswerLog, noticedIn } from './response-log.ts';
+import { type ResponseLog, noticedIn } from './response-log.ts';
 import { atLeast, atMost, type CampaignOptions, type Figure, shown } from './campaign.ts';
 import { type ChangeSeen, GrowingCluster } from './growing-cluster.ts';
 import { SteadyLoad } from './steady-load.ts';
@@ -17,7 +17,7 @@ import type { SurvivalCluster } from './survival-cluster.ts';
 
 const valueBytes = 100;
 const peakMs = 4_000;
-const judgedPauseMs = 400;
+const checkedPauseMs = 400;
 const busyMs = 3_000;
 const perSecondMin = 50;
 /** After a change, nodes may still have something to finish. */
@@ -30,7 +30,7 @@ const sentencesMax = 10;
 /** A cluster with both kinds of clients, and the changes that it has seen. */
 export class GrowingWorld {
   readonly growing: GrowingCluster;
-  readonly judged: ChaosLoad;
+  readonly checked: ChaosLoad;
   readonly #steady: SteadyLoad;
   readonly #options: CampaignOptions;
   readonly #seen: ChangeSeen[] = [];
@@ -42,12 +42,12 @@ export class GrowingWorld {
     this.#steady = new SteadyLoad({ keys: options.keys, valueBytes });
     this.growing = new GrowingCluster(cluster, options.say, (came) => {
       this.#steady.follow(this.growing.members);
-      if (came !== undefined) this.judged.reach(came);
+      if (came !== undefined) this.checked.reach(came);
     });
-    this.judged = new ChaosLoad(this.growing.members, {
+    this.checked = new ChaosLoad(this.growing.members, {
       clusterId: CHAOS_CLUSTER_ID,
       random: new SeededRandom(options.seed),
-      pauseMs: judgedPauseMs,
+      pauseMs: checkedPauseMs,
       membersChange: true,
     });
   }
@@ -74,13 +74,13 @@ export class GrowingWorld {
     const filledMs = performance.now();
     await this.#steady.fill(members);
     say(`${keys} keys written in ${((performance.now() - filledMs) / 1000).toFixed(1)} s`);
-    await this.judged.startRound(1);
-    const operations = (): number => this.judged.counts.acknowledged + this.judged.counts.readsDone;
+    await this.checked.startRound(1);
+    const operations = (): number => this.checked.counts.acknowledged + this.checked.counts.readsDone;
     const before = operations();
     const fromMs = performance.now();
     const peak = await this.#steady.peak(members, peakMs);
-    const judged = (1000 * (operations() - before)) / (performance.now() - fromMs);
-    this.#peak = peak + judged;
+    const checked = (1000 * (operations() - before)) / (performance.now() - fromMs);
+    this.#peak = peak + checked;
     const busy = await this.#keepBusy(part);
     say(`the peak is ${Math.round(this.#peak)} operations/s`);
     say(
@@ -108,7 +108,7 @@ export class GrowingWorld {
   /** Lets clients run for a while, and then the change. Keys of earlier changes are not written any more. */
   async see(change: () => Promise<ChangeSeen>): Promise<void> {
     const { seconds, say } = this.#options;
-    await this.judged.startRound(this.#seen.length + 2);
+    await this.checked.startRound(this.#seen.length + 2);
     await pause(calmMs + seconds * 1000);
     const seen = await change();
     this.#seen.push(seen);
@@ -118,39 +118,39 @@ export class GrowingWorld {
   /** Ends the load and has everything judged. With `together`, all changes have one row a figure, called so. */
   async end(together?: string): Promise<readonly Figure[]> {
     const { keys, seconds, say } = this.#options;
-    const answers = await this.#steady.end();
-    await this.judged.stop();
+    const responses = await this.#steady.end();
+    await this.checked.stop();
     const gone = await this.#steady.countGone(this.growing.members);
-    say(`now every history is judged: ${this.judged.keys} keys`);
-    const findings = await this.judged.judge();
+    say(`now every history is judged: ${this.checked.keys} keys`);
+    const findings = await this.checked.check();
     const { lost, untrue, other } = findings;
     for (const sentence of [...lost, ...untrue, ...other].slice(0, sentencesMax)) say(`WRONG: ${sentence}`);
-    const records = keys + this.judged.keys;
+    const records = keys + this.checked.keys;
     return [
       shown('peak of the cluster', this.#peak, 'operations/s'),
       shown('load of the clients', this.#perSecond, 'operations/s'),
       ...(together === undefined
-        ? this.#seen.flatMap((seen) => changeFigures(seen, answers, { records, seconds }))
-        : worstFigures(together, this.#seen, answers, records)),
-      ...judgementFigures(findings, this.judged, gone),
+        ? this.#seen.flatMap((seen) => changeFigures(seen, responses, { records, seconds }))
+        : worstFigures(together, this.#seen, responses, records)),
+      ...assessmentFigures(findings, this.checked, gone),
     ];
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#steady[Symbol.dispose]();
-    await this.judged.stop();
+    await this.checked.stop();
   }
 }
 
 /** What one change moved, how long it took, and what clients noticed. */
 export function changeFigures(
   { name, touchedMs, appliedMs, endedMs, bothMs, share, moved }: ChangeSeen,
-  answers: AnswerLog,
+  responses: ResponseLog,
   { records, seconds }: { readonly records: number; readonly seconds: number },
 ): readonly Figure[] {
-  const before = noticedIn(answers, { fromMs: touchedMs - seconds * 1000, untilMs: touchedMs });
-  const during = noticedIn(answers, { fromMs: appliedMs, untilMs: endedMs });
-  const whole = noticedIn(answers, { fromMs: touchedMs, untilMs: endedMs });
+  const before = noticedIn(responses, { fromMs: touchedMs - seconds * 1000, untilMs: touchedMs });
+  const during = noticedIn(responses, { fromMs: appliedMs, untilMs: endedMs });
+  const whole = noticedIn(responses, { fromMs: touchedMs, untilMs: endedMs });
   return [
     atMost(`${name}: records moved`, moved, movedMax * share * records, '', 0),
     atMost(`${name}: time`, (endedMs - appliedMs) / 1000, changeSecondsMax, 's'),
@@ -168,12 +168,12 @@ export function changeFigures(
 export function worstFigures(
   name: string,
   changes: readonly ChangeSeen[],
-  answers: AnswerLog,
+  responses: ResponseLog,
   records: number,
 ): readonly Figure[] {
   const most = (of: (seen: ChangeSeen) => number): number => Math.max(...changes.map(of));
   const noticed = changes.map(({ touchedMs: fromMs, endedMs: untilMs }) =>
-    noticedIn(answers, { fromMs, untilMs }),
+    noticedIn(responses, { fromMs, untilMs }),
   );
   const failed = noticed.reduce((sum, each) => sum + each.failed, 0);
   const operations = noticed.reduce((sum, each) => sum + each.operations, 0);
@@ -208,7 +208,7 @@ export function worstFigures(
 }
 
 /** What the checkers say, and what they had to judge. */
-export function judgementFigures(
+export function assessmentFigures(
   { lost, untrue, other }: Findings,
   { counts }: Pick<ChaosLoad, 'counts'>,
   gone: number,

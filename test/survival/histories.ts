@@ -5,7 +5,7 @@
 
 import { systemEnv } from '../../src/env/system-env.ts';
 import { CHAOS_CLUSTER_ID } from '../chaos/chaos-cluster.ts';
-import { judgeLinearizableKeys } from '../checkers/linearizable-keys.ts';
+import { checkLinearizableKeys } from '../checkers/linearizable-keys.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { WorkloadClient, type WorkloadClientDependencies } from '../workload/client.ts';
 import { GrpcTransport } from '../workload/grpc-transport.ts';
@@ -61,7 +61,7 @@ export const histories: Campaign = {
     for (const end of ends) if (end.status === 'rejected') throw end.reason;
     const attempts = recorder.keyAttempts;
     say(`judging ${attempts.length.toLocaleString('en')} operations`);
-    const { violations, undecided } = judgeLinearizableKeys(attempts, clockErrorMs);
+    const { violations, undecided } = checkLinearizableKeys(attempts, clockErrorMs);
     for (const { key, message } of violations.slice(0, sentencesMax)) say(`WRONG: ${key}: ${message}`);
     const applied = attempts.filter(({ outcome }) => outcome.kind === 'applied').length;
     return [

@@ -16,8 +16,8 @@ import { waitFor } from './survival-cluster.ts';
  * A write that was sent to a silent leader waits until its client gives up. With equal times all clients would do so together, and the
  * figures would be multiples of that time.
  */
-const answerMsMin = 500;
-const answerMsMax = 1_000;
+const responseMsMin = 500;
+const responseMsMax = 1_000;
 const withoutWriteSeconds = 2;
 /** A request that fails is sent again through the next node, with the same id. After so many attempts its outcome is unknown. */
 const attemptsMax = 10;
@@ -165,17 +165,17 @@ class AddedKey {
       condition: { test: { $case: 'revision', value: revision } as const },
       options: { requestId, retry },
     };
-    const answer = await node.keyValue.put(request, withinTime()).catch((error: unknown) => {
+    const response = await node.keyValue.put(request, withinTime()).catch((error: unknown) => {
       // REQUEST_FORGOTTEN has the same status code.
       if (error instanceof ClientError && error.details.includes('took the lead')) this.contended++;
     });
-    if (answer === undefined) return false;
-    if (answer.applied !== true) return true;
-    const written = answer.revision ?? 0;
+    if (response === undefined) return false;
+    if (response.applied !== true) return true;
+    const written = response.revision ?? 0;
     if (written <= revisionBefore) this.olderRevisions++;
     this.#revision = Math.max(this.#revision, written);
     this.acknowledged++;
-    this.leader = answer.report?.coordinator ?? '';
+    this.leader = response.report?.coordinator ?? '';
     this.#longestMs = this.longestWithoutMs();
     this.#writtenMs = performance.now();
     return true;
@@ -187,5 +187,5 @@ class AddedKey {
 }
 
 function withinTime(): { readonly signal: AbortSignal } {
-  return { signal: AbortSignal.timeout(randomInt(answerMsMin, answerMsMax)) };
+  return { signal: AbortSignal.timeout(randomInt(responseMsMin, responseMsMax)) };
 }

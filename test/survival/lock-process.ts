@@ -27,7 +27,7 @@ for (;;) {
 }
 
 async function tell(message: LockMessage): Promise<void> {
-  const answered = once(process, 'message');
+  const responded = once(process, 'message');
   process.send?.(message);
-  await answered;
+  await responded;
 }

@@ -34,11 +34,11 @@ export const oneKey: Campaign = {
     });
     const loadSeconds = (performance.now() - startedMs) / 1000;
     const odd = Buffer.from(`million/${Math.floor(count / 2)}`);
-    const homes = await cluster.homesOf(odd);
-    const number = cluster.nodes.findIndex(({ id }) => id === homes[2]);
+    const replicas = await cluster.replicasOf(odd);
+    const number = cluster.nodes.findIndex(({ id }) => id === replicas[2]);
     const victim = cluster.node(number);
-    const present = homes.slice(0, 2).map((id) => cluster.nodes.find((node) => node.id === id) as RealNode);
-    say(`${victim.id} misses a write of ${odd.toString('utf8')}, whose homes are ${homes.join(', ')}`);
+    const present = replicas.slice(0, 2).map((id) => cluster.nodes.find((node) => node.id === id) as RealNode);
+    say(`${victim.id} misses a write of ${odd.toString('utf8')}, whose homes are ${replicas.join(', ')}`);
     await victim.kill('SIGTERM');
     await bulkWrite({
       through: present,

@@ -15,7 +15,7 @@ import { SurvivalCluster, waitFor } from './survival-cluster.ts';
 
 const levelWithinMs = 60_000;
 const awaitedMs = 300_000;
-const comparisonIntervalMs = 5_000;
+const exchangeIntervalMs = 5_000;
 const quietRounds = 5;
 const locateAtOnce = 32;
 /**
@@ -34,7 +34,7 @@ export const partition: Campaign = {
     const settings = [
       'hints.bytes_max=0',
       'reads.repair_chance=0',
-      `anti_entropy.interval_ms=${comparisonIntervalMs}`,
+      `anti_entropy.interval_ms=${exchangeIntervalMs}`,
     ];
     await using cluster = await SurvivalCluster.start({ nodes, engine, cuttable: true, settings });
     const few = [0, 1];
@@ -69,7 +69,7 @@ export const partition: Campaign = {
     const levelMs = await clock.stop();
     const repaired = (await cluster.sum('kindred_comparison_repaired_keys_total')) - repairedBefore;
     say(`all replicas were equal after ${(levelMs / 1000).toFixed(1)} s; now five rounds of comparisons`);
-    const quiet = await roundsOfComparisons(cluster);
+    const quiet = await roundsOfExchanges(cluster);
     return [
       shown('partition', partitionMs / 1000, 's', 1),
       shown('keys written on both sides', count),
@@ -96,10 +96,10 @@ async function splitKeys(
   const keys: Buffer[] = [];
   for (let from = 0; keys.length < count; from += locateAtOnce) {
     const some = Array.from({ length: locateAtOnce }, (_, index) => Buffer.from(`partition/${from + index}`));
-    const homes = await Promise.all(some.map((key) => cluster.homesOf(key)));
+    const replicas = await Promise.all(some.map((key) => cluster.replicasOf(key)));
     for (const [index, key] of some.entries()) {
-      const there = (homes[index] as readonly string[]).filter((id) => side.has(id)).length;
-      if (there > 0 && there < (homes[index] as readonly string[]).length) keys.push(key);
+      const there = (replicas[index] as readonly string[]).filter((id) => side.has(id)).length;
+      if (there > 0 && there < (replicas[index] as readonly string[]).length) keys.push(key);
     }
   }
   return keys.slice(0, count);
@@ -127,15 +127,15 @@ async function sidesKnow(
 
 /** Waits until each node has ended one more comparison with each of the others after which both were equal. */
 async function allCompared(cluster: SurvivalCluster): Promise<void> {
-  const before = await equalComparisons(cluster);
+  const before = await equalExchanges(cluster);
   await waitFor('a comparison of every pair', awaitedMs, async () => {
     await pause(250);
-    return (await equalComparisons(cluster)).every((ended, index) => ended > (before[index] as number));
+    return (await equalExchanges(cluster)).every((ended, index) => ended > (before[index] as number));
   });
 }
 
 /** How many comparisons of each node with each of the others ended with both equal. */
-async function equalComparisons(cluster: SurvivalCluster): Promise<readonly number[]> {
+async function equalExchanges(cluster: SurvivalCluster): Promise<readonly number[]> {
   const counts = await Promise.all(
     cluster.nodes.map(async (node) => {
       const samples = await cluster.metricsOf(node);
@@ -148,18 +148,18 @@ async function equalComparisons(cluster: SurvivalCluster): Promise<readonly numb
 }
 
 /** Waits until every node has ended five comparisons with each of the others, and tells what they found. */
-async function roundsOfComparisons(
+async function roundsOfExchanges(
   cluster: SurvivalCluster,
 ): Promise<{ readonly comparisons: number; readonly repaired: number }> {
   const repairs = (): Promise<number> => cluster.sum('kindred_comparison_repaired_keys_total');
-  const before = await equalComparisons(cluster);
+  const before = await equalExchanges(cluster);
   const repairsBefore = await repairs();
   let now = before;
   await waitFor('five more comparisons of every pair', awaitedMs, async () => {
-    now = await equalComparisons(cluster);
+    now = await equalExchanges(cluster);
     await pause(500);
     return now.every((ended, index) => ended - (before[index] as number) >= quietRounds);
   });
-  const comparisons = now.reduce((sum, ended, index) => sum + ended - (before[index] as number), 0);
-  return { comparisons, repaired: (await repairs()) - repairsBefore };
+  const exchanges = now.reduce((sum, ended, index) => sum + ended - (before[index] as number), 0);
+  return { comparisons: exchanges, repaired: (await repairs()) - repairsBefore };
 }

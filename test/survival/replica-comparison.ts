@@ -11,7 +11,7 @@ const againMs = 50;
 export async function differingKeys(nodes: readonly RealNode[], keys: readonly Buffer[]): Promise<number> {
   let differing = 0;
   await each(keys, async (key, index) => {
-    if (!(await isLevel(nodes, key, index))) differing++;
+    if (!(await isInSync(nodes, key, index))) differing++;
   });
   return differing;
 }
@@ -28,7 +28,7 @@ export async function untilLevel(
   const fromMs = performance.now();
   let left = 0;
   await each(keys, async (key, index) => {
-    while (!(await isLevel(nodes, key, index))) {
+    while (!(await isInSync(nodes, key, index))) {
       if (performance.now() - fromMs > withinMs) {
         left++;
         return;
@@ -40,7 +40,7 @@ export async function untilLevel(
   return performance.now() - fromMs;
 }
 
-async function isLevel(nodes: readonly RealNode[], key: Buffer, index: number): Promise<boolean> {
+async function isInSync(nodes: readonly RealNode[], key: Buffer, index: number): Promise<boolean> {
   const through = nodes[index % nodes.length] as RealNode;
   try {
     const replicas = await storedReplicas(through, { bucket: '', key: key.toString('utf8') });

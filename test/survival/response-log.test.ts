@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest';
-import { type AnswerLog, noticedIn } from './response-log.ts';
+import { type ResponseLog, noticedIn } from './response-log.ts';
 
 /** Answers as [when, after how long, is it a write]. */
 function log(
-  answers: readonly (readonly [endedMs: number, tookMs: number, isWrite: 0 | 1])[],
-  failures: AnswerLog['failures'] = [],
-): AnswerLog {
+  responses: readonly (readonly [endedMs: number, tookMs: number, isWrite: 0 | 1])[],
+  failures: ResponseLog['failures'] = [],
+): ResponseLog {
   return {
-    endedMs: Float64Array.from(answers, ([endedMs]) => endedMs),
-    tookMs: Float32Array.from(answers, ([, tookMs]) => tookMs),
-    isWrite: Uint8Array.from(answers, ([, , isWrite]) => isWrite),
+    endedMs: Float64Array.from(responses, ([endedMs]) => endedMs),
+    tookMs: Float32Array.from(responses, ([, tookMs]) => tookMs),
+    isWrite: Uint8Array.from(responses, ([, , isWrite]) => isWrite),
     failures,
   };
 }
@@ -31,13 +31,13 @@ test('an operation that a stall held up until after the span counts in the span 
 });
 
 test('the longest time without any answer, of whatever kind, up to the ends of the span', () => {
-  const answers = log([
+  const responses = log([
     [110, 1, 0],
     [150, 1, 1],
     [170, 1, 0],
   ]);
-  expect(noticedIn(answers, { fromMs: 100, untilMs: 180 }).longestGapMs).toBe(40);
-  expect(noticedIn(answers, { fromMs: 100, untilMs: 300 }).longestGapMs).toBe(130);
+  expect(noticedIn(responses, { fromMs: 100, untilMs: 180 }).longestGapMs).toBe(40);
+  expect(noticedIn(responses, { fromMs: 100, untilMs: 300 }).longestGapMs).toBe(130);
 });
 
 test('failures count when they happened, and have no latency', () => {

@@ -3,7 +3,7 @@
 import { longestGapMs } from '../support/clusters/availability-probe.ts';
 
 /** Crosses a process boundary, so it is plain data. Times are milliseconds since 1970, in the order of the answers. */
-export interface AnswerLog {
+export interface ResponseLog {
   readonly endedMs: Float64Array;
   /** From when an operation was due to its answer: what held it up is in it, wherever that was. */
   readonly tookMs: Float32Array;
@@ -34,13 +34,13 @@ export interface Noticed {
 }
 
 /** Operations count by when they were due: those that a stall held up until after the span belong to it. */
-export function noticedIn({ endedMs, tookMs, isWrite, failures }: AnswerLog, span: Span): Noticed {
+export function noticedIn({ endedMs, tookMs, isWrite, failures }: ResponseLog, span: Span): Noticed {
   const { fromMs, untilMs } = span;
   const latencies: readonly [reads: number[], writes: number[]] = [[], []];
-  const answeredMs: number[] = [];
+  const respondedMs: number[] = [];
   for (const [index, atMs] of endedMs.entries()) {
     const took = tookMs[index] as number;
-    if (atMs >= fromMs && atMs < untilMs) answeredMs.push(atMs);
+    if (atMs >= fromMs && atMs < untilMs) respondedMs.push(atMs);
     if (atMs - took >= fromMs && atMs - took < untilMs) latencies[isWrite[index] as 0 | 1].push(took);
   }
   const [reads, writes] = latencies;
@@ -48,7 +48,7 @@ export function noticedIn({ endedMs, tookMs, isWrite, failures }: AnswerLog, spa
     operations: reads.length + writes.length,
     readP99Ms: quantile(reads, 0.99),
     writeP99Ms: quantile(writes, 0.99),
-    longestGapMs: longestGapMs(answeredMs, fromMs, untilMs),
+    longestGapMs: longestGapMs(respondedMs, fromMs, untilMs),
     failed: failures.filter(({ atMs }) => atMs >= fromMs && atMs < untilMs).length,
   };
 }

@@ -40,11 +40,11 @@ export const scan: Campaign = {
     await bulkWrite({ ...all, keys: namesOf('doomed', doomed) });
 
     const lost = members[1] as RealNode;
-    const answered = Promise.withResolvers<void>();
+    const responded = Promise.withResolvers<void>();
     let isChanged = false;
     let isOver = false;
     const change = async (): Promise<ChangeSeen> => {
-      await answered.promise;
+      await responded.promise;
       try {
         return await growing.replaceLost(lost, () => say(`${lost.id} is lost`));
       } finally {
@@ -53,7 +53,7 @@ export const scan: Campaign = {
     };
     const scanMeanwhile = async (): Promise<readonly FinishedScan[]> => {
       // The first one goes through the node that is lost as soon as it has answered something.
-      const scans = [await scanAll([lost, ...members], answered.resolve)];
+      const scans = [await scanAll([lost, ...members], responded.resolve)];
       while (!isChanged) scans.push(await scanAll(members));
       isOver = true;
       return scans;

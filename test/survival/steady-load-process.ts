@@ -4,14 +4,14 @@
  */
 
 import { seededRandom } from '../../bench/load/key-chooser.ts';
-import type { Lane } from '../../bench/load/worker.ts';
+import type { Worker } from '../../bench/load/worker.ts';
 import { plainLoad } from '../../bench/commands/load.ts';
 import type { LoadJob } from '../../bench/load/load-job.ts';
 import { epochMs } from '../../bench/measurement.ts';
-import { openPipelineLane } from '../../bench/load/pipeline-worker.ts';
-import { openUnaryLane } from '../../bench/load/unary-worker.ts';
+import { openPipelineWorker } from '../../bench/load/pipeline-worker.ts';
+import { openUnaryWorker } from '../../bench/load/unary-worker.ts';
 import { pause } from '../chaos/program.ts';
-import type { AnswerLog, FailedCall } from './response-log.ts';
+import type { ResponseLog, FailedCall } from './response-log.ts';
 
 export interface SteadyJob {
   readonly endpoints: readonly string[];
@@ -22,7 +22,7 @@ export interface SteadyJob {
 export type SteadyOrder =
   | { readonly kind: 'begin'; readonly job: SteadyJob; readonly perSecond: number }
   | { readonly kind: 'endpoints'; readonly endpoints: readonly string[] }
-  /** Answered with an AnswerLog. */
+  /** Answered with an ResponseLog. */
   | { readonly kind: 'end' }
   /** Answered with the number of keys that are gone. */
   | { readonly kind: 'read-all'; readonly job: SteadyJob };
@@ -30,14 +30,14 @@ export type SteadyOrder =
 const connectionsEach = 2;
 const tickMs = 1;
 const redialMs = 100;
-const answerMsMax = 10_000;
+const responseMsMax = 10_000;
 const timeoutMs = 5_000;
 const readAllInFlight = 256;
 const readAttemptsMax = 20;
 
 interface Connection {
   readonly endpoint: string;
-  readonly lane: Lane;
+  readonly worker: Worker;
   inFlight: number;
 }
 
@@ -88,12 +88,12 @@ class SteadyLoad {
     tick();
   }
 
-  async end(): Promise<AnswerLog> {
+  async end(): Promise<ResponseLog> {
     this.#stopped = true;
     await this.#redialling;
-    const untilMs = epochMs() + answerMsMax;
+    const untilMs = epochMs() + responseMsMax;
     while (this.#inFlight > 0 && epochMs() < untilMs) await pause(10);
-    for (const { lane } of this.#connections) lane.close();
+    for (const { worker } of this.#connections) worker.close();
     return {
       endedMs: Float64Array.from(this.#endedMs),
       tookMs: Float32Array.from(this.#tookMs),
@@ -105,10 +105,10 @@ class SteadyLoad {
   /** Dials nodes that are missing, and leaves those that are no members any more. */
   async #connect(): Promise<void> {
     // Closed by the other side: it takes nothing, and nothing is under way.
-    const isOpen = ({ lane, inFlight }: Connection): boolean => lane.free > 0 || inFlight > 0;
+    const isOpen = ({ worker, inFlight }: Connection): boolean => worker.free > 0 || inFlight > 0;
     this.#connections = this.#connections.filter((connection) => {
       if (isOpen(connection) && this.#endpoints.includes(connection.endpoint)) return true;
-      if (connection.inFlight === 0) connection.lane.close();
+      if (connection.inFlight === 0) connection.worker.close();
       return connection.inFlight > 0;
     });
     const missing = this.#endpoints.flatMap((endpoint) => {
@@ -117,8 +117,8 @@ class SteadyLoad {
     });
     await Promise.all(
       missing.map(async (endpoint) => {
-        const lane = await openUnaryLane(endpoint, jobOf(this.#job, 'kindred')).catch(() => undefined);
-        if (lane !== undefined) this.#connections.push({ endpoint, lane, inFlight: 0 });
+        const worker = await openUnaryWorker(endpoint, jobOf(this.#job, 'kindred')).catch(() => undefined);
+        if (worker !== undefined) this.#connections.push({ endpoint, worker, inFlight: 0 });
       }),
     );
   }
@@ -137,7 +137,7 @@ class SteadyLoad {
   #freeConnection(): Connection | undefined {
     for (let tried = 0; tried < this.#connections.length; tried++) {
       const connection = this.#connections[this.#next++ % this.#connections.length] as Connection;
-      if (connection.lane.free > 0 && this.#endpoints.includes(connection.endpoint)) return connection;
+      if (connection.worker.free > 0 && this.#endpoints.includes(connection.endpoint)) return connection;
     }
     return undefined;
   }
@@ -147,7 +147,7 @@ class SteadyLoad {
     const key = Math.floor(this.#random() * this.#job.keys);
     this.#inFlight++;
     connection.inFlight++;
-    connection.lane.send(isWrite ? 'update' : 'read', key, (why) => {
+    connection.worker.send(isWrite ? 'update' : 'read', key, (why) => {
       this.#inFlight--;
       connection.inFlight--;
       const atMs = epochMs();
@@ -164,26 +164,26 @@ class SteadyLoad {
 
 /** Reads every key once at QUORUM, and resolves to how many could not be read. */
 async function readAll(job: SteadyJob): Promise<number> {
-  const lanes = await Promise.all(
-    job.endpoints.map((endpoint) => openPipelineLane(endpoint, jobOf(job, 'kindred-pipeline'))),
+  const workers = await Promise.all(
+    job.endpoints.map((endpoint) => openPipelineWorker(endpoint, jobOf(job, 'kindred-pipeline'))),
   );
   let next = 0;
   let gone = 0;
-  const read = (lane: Lane, key: number): Promise<string | undefined> =>
-    new Promise((resolve) => lane.send('read', key, resolve));
+  const read = (worker: Worker, key: number): Promise<string | undefined> =>
+    new Promise((resolve) => worker.send('read', key, resolve));
   const reader = async (at: number): Promise<void> => {
     while (next < job.keys) {
       const key = next++;
       let why: string | undefined = 'not read';
       for (let attempt = 0; why !== undefined && attempt < readAttemptsMax; attempt++) {
         if (attempt > 0) await pause(redialMs);
-        why = await read(lanes[(at + attempt) % lanes.length] as Lane, key);
+        why = await read(workers[(at + attempt) % workers.length] as Worker, key);
       }
       if (why !== undefined) gone++;
     }
   };
   await Promise.all(Array.from({ length: readAllInFlight }, (_, index) => reader(index)));
-  for (const lane of lanes) lane.close();
+  for (const worker of workers) worker.close();
   return gone;
 }
 

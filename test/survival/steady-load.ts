@@ -9,7 +9,7 @@ import { fill, plainLoad } from '../../bench/commands/load.ts';
 import { epochMs } from '../../bench/measurement.ts';
 import { keyName } from '../../bench/load/request-template.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
-import type { AnswerLog } from './response-log.ts';
+import type { ResponseLog } from './response-log.ts';
 import { untilLevel } from './replica-comparison.ts';
 import type { SteadyJob, SteadyOrder } from './steady-load-process.ts';
 
@@ -79,8 +79,8 @@ export class SteadyLoad {
     this.#process.send({ kind: 'endpoints', endpoints: endpointsOf(nodes) } satisfies SteadyOrder);
   }
 
-  async end(): Promise<AnswerLog> {
-    return (await this.#ask({ kind: 'end' })) as AnswerLog;
+  async end(): Promise<ResponseLog> {
+    return (await this.#ask({ kind: 'end' })) as ResponseLog;
   }
 
   /** Reads every key that `fill` has written, at QUORUM. Returns how many are gone. */
@@ -103,8 +103,8 @@ export class SteadyLoad {
     });
     this.#process.send(order);
     try {
-      const [answer] = await Promise.race([once(this.#process, 'message', { signal: ended.signal }), gone]);
-      return answer;
+      const [response] = await Promise.race([once(this.#process, 'message', { signal: ended.signal }), gone]);
+      return response;
     } finally {
       ended.abort();
       gone.catch(() => {});

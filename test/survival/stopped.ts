@@ -37,7 +37,7 @@ export const stopped: Campaign = {
     }
     await cluster.allUp(60_000);
     say('final reads at ALL through every node');
-    const { lost, untrue, other } = await load.judge();
+    const { lost, untrue, other } = await load.check();
     for (const sentence of [...lost, ...untrue, ...other].slice(0, sentencesMax)) say(`WRONG: ${sentence}`);
     const { acknowledged, unknown, notApplied, readsDone } = load.counts;
     return [

@@ -75,16 +75,16 @@ export class SurvivalCluster {
 
   /** How the node sees the others: their states by id. */
   async statesSeenBy(node: RealNode): Promise<ReadonlyMap<string, NodeState>> {
-    const answer = await node.topology.getTopology({}, { signal: AbortSignal.timeout(askMs) });
+    const response = await node.topology.getTopology({}, { signal: AbortSignal.timeout(askMs) });
     return new Map(
-      answer.topology?.nodes.filter(({ id }) => id !== node.id).map(({ id, state }) => [id, state]),
+      response.topology?.nodes.filter(({ id }) => id !== node.id).map(({ id, state }) => [id, state]),
     );
   }
 
   /** The nodes where a key lives, its first home first. */
-  async homesOf(key: Buffer): Promise<readonly string[]> {
+  async replicasOf(key: Buffer): Promise<readonly string[]> {
     const { replicas } = await this.node(0).topology.locate({ key: { bucket: '', key } });
-    return replicas.filter(({ home }) => home).map(({ nodeId }) => nodeId);
+    return replicas.filter(({ home: replica }) => replica).map(({ nodeId }) => nodeId);
   }
 
   /** Waits until every node sees every other up. */

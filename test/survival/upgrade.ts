@@ -66,7 +66,7 @@ async function upgradeFrom(release: Release, options: CampaignOptions): Promise<
   } finally {
     await load.stop();
   }
-  const { lost, untrue, other } = await load.judge();
+  const { lost, untrue, other } = await load.check();
   for (const finding of [...lost, ...untrue, ...other]) options.say(finding);
   return figuresOf(load, { lost, untrue, other });
 }

@@ -12,7 +12,7 @@ import type { ReadAttempt, WriteAttempt } from '../checkers/history.ts';
 import type { ClientPlan } from '../simulation/plan/seed-plan.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { CallResult, ClientTransport } from './client-transport.ts';
-import type { CallFailure, HeldContext, HistoryRecorder, WriteAnswer } from './history-recorder.ts';
+import type { CallFailure, HeldContext, HistoryRecorder, ReplicaWriteResponse } from './history-recorder.ts';
 import {
   deleteMessage,
   getMessage,
@@ -142,8 +142,8 @@ export class ClientCalls {
         const result = await through.touch(touchMessage(intended), intended);
         if (result.kind === 'failed') return this.#writeEnded(intended, attempt, result);
         // Touch does not name the version that it made.
-        const answer: WriteAnswer = { ...result.answer, dot: undefined };
-        return this.#writeEnded(intended, attempt, { kind: 'answered', answer });
+        const response: ReplicaWriteResponse = { ...result.response, dot: undefined };
+        return this.#writeEnded(intended, attempt, { kind: 'answered', response });
       }
     }
   }
@@ -173,8 +173,8 @@ export class ClientCalls {
       { timeoutMs: intended.timeoutMs },
     );
     if (result.kind === 'failed') return false;
-    const context = this.recorder.open(known.name, result.answer.context);
-    const applied = result.answer.dot !== undefined;
+    const context = this.recorder.open(known.name, result.response.context);
+    const applied = result.response.dot !== undefined;
     // It may be of siblings that nobody read: good for `min_context` and for a put that wants them all gone.
     if (applied) known.learnWrite(context);
     return applied;
@@ -224,8 +224,8 @@ export class ClientCalls {
       { timeoutMs },
       ({ index, status, result }) => {
         const item = at(items, index);
-        const answer = result?.$case === item.action ? result.value : undefined;
-        replies[index] = this.#writeEnded(item, at(attempts, index), itemResult(status, answer));
+        const response = result?.$case === item.action ? result.value : undefined;
+        replies[index] = this.#writeEnded(item, at(attempts, index), itemResult(status, response));
       },
     );
     return attempts.map((attempt, index) => {
@@ -266,8 +266,8 @@ export class ClientCalls {
       const attempt = this.#beginWrite(intended, through);
       return (result) => {
         if (result.kind === 'failed') return this.#writeEnded(intended, attempt, result);
-        const answer = result.answer as WriteAnswer;
-        return this.#writeEnded(intended, attempt, { kind: 'answered', answer });
+        const response = result.response as ReplicaWriteResponse;
+        return this.#writeEnded(intended, attempt, { kind: 'answered', response });
       };
     }
     const attempt = this.#beginRead(intended, through);
@@ -317,17 +317,17 @@ export class ClientCalls {
       this.recorder.readFailed(attempt, result);
       return result;
     }
-    const context = this.recorder.readAnswered(attempt, result.answer);
-    intended.known.learnRead(context, result.answer.versions.length);
+    const context = this.recorder.readResponded(attempt, result.response);
+    intended.known.learnRead(context, result.response.versions.length);
     return { kind: 'done', context };
   }
 
-  #writeEnded(intended: IntendedWrite, attempt: WriteAttempt, result: CallResult<WriteAnswer>): Reply {
+  #writeEnded(intended: IntendedWrite, attempt: WriteAttempt, result: CallResult<ReplicaWriteResponse>): Reply {
     if (result.kind === 'failed') {
       this.recorder.writeFailed(attempt, result);
       return result;
     }
-    const context = this.recorder.writeAnswered(attempt, result.answer);
+    const context = this.recorder.writeResponded(attempt, result.response);
     intended.known.learnWrite(context);
     return { kind: 'done', context };
   }
@@ -345,11 +345,11 @@ function at<T>(items: readonly T[], index: number): T {
 }
 
 /** How an item of a stream ended. */
-function itemResult<A>(status: ItemStatus | undefined, answer: A | undefined): CallResult<A> {
+function itemResult<A>(status: ItemStatus | undefined, response: A | undefined): CallResult<A> {
   if (status !== undefined) {
     return { kind: 'failed', code: status.code, message: status.message, detail: status.detail };
   }
-  if (answer !== undefined) return { kind: 'answered', answer };
+  if (response !== undefined) return { kind: 'answered', response };
   return {
     kind: 'failed',
     code: codeInternal,

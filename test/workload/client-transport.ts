@@ -26,8 +26,8 @@ import type {
 import type { ErrorDetail } from '../../src/gen/kindred/v1/types.ts';
 
 /** How a call ended, as a client of any language sees it. */
-export type CallResult<Answer> =
-  | { readonly kind: 'answered'; readonly answer: Answer }
+export type CallResult<Response> =
+  | { readonly kind: 'answered'; readonly response: Response }
   | {
       readonly kind: 'failed';
       /** gRPC status code. */

@@ -246,9 +246,9 @@ const promises: Readonly<
     expect(share(reads, ({ level }) => level === 'quorum')).toBeGreaterThan(0.3);
   },
   mixed({ writes }) {
-    const refused = (reason: number): boolean =>
+    const rejected = (reason: number): boolean =>
       writes.some(({ outcome }) => outcome.kind === 'not-applied' && outcome.reason === reason);
-    expect(refused(5)).toBe(true); // a context of another key
+    expect(rejected(5)).toBe(true); // a context of another key
     expect(new Set(writes.map(({ action }) => action)).size).toBe(3);
   },
 };

@@ -27,7 +27,7 @@ export interface ExportingTransport {
   import(
     request: ImportRequest,
     options: CallOptions,
-    onAnswer: (answer: ImportResponse) => void,
+    onResponse: (response: ImportResponse) => void,
   ): Promise<CallResult<undefined>>;
 }
 

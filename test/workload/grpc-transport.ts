@@ -53,10 +53,10 @@ interface MessageCodec<T> {
   decode(bytes: Uint8Array): T;
 }
 
-interface Method<Request, Answer> {
+interface Method<Request, Response> {
   readonly name: string;
   readonly requestType: MessageCodec<Request>;
-  readonly responseType: MessageCodec<Answer>;
+  readonly responseType: MessageCodec<Response>;
 }
 
 interface OpenCall {
@@ -180,10 +180,10 @@ export class GrpcTransport implements ClientTransport {
         request,
         new Metadata(),
         { deadline: this.#deadline(options) },
-        (error, answer) => {
+        (error, response) => {
           if (error !== null) ended.with(failureOf(error));
-          else if (answer === undefined) ended.with(ownFailure(status.INTERNAL, 'OK without an answer'));
-          else ended.with({ kind: 'answered', answer });
+          else if (response === undefined) ended.with(ownFailure(status.INTERNAL, 'OK without an answer'));
+          else ended.with({ kind: 'answered', response });
         },
       ),
     );
@@ -254,7 +254,7 @@ class CallEnd<A> {
   }
 }
 
-const success = { kind: 'answered', answer: undefined } as const;
+const success = { kind: 'answered', response: undefined } as const;
 
 function pathOf({ name }: { readonly name: string }): string {
   return `/${fullName}/${name}`;

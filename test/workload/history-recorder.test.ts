@@ -60,7 +60,7 @@ test('an answer is written down with what its context says', () => {
   const history = recorder(trace);
   const write = history.beginWrite(put);
   at.nowMs = 15;
-  history.writeAnswered(write, {
+  history.writeResponded(write, {
     dot: { replica: 1, epoch: 1, counter: 4 },
     context: contextToken(4),
     report: {
@@ -96,7 +96,7 @@ test('an answer is written down with what its context says', () => {
 test('versions of a read: values, deletions, deadlines', () => {
   const history = recorder();
   const read = history.beginRead({ ...put, minContext: undefined, final: true });
-  history.readAnswered(read, {
+  history.readResponded(read, {
     state: 2,
     versions: [
       {

@@ -44,7 +44,7 @@ export interface CallFailure {
 }
 
 /** The answer to a write, of whatever kind. */
-export interface WriteAnswer {
+export interface ReplicaWriteResponse {
   /** Touch does not tell; neither does it where it found nothing. */
   readonly dot: WireDot | undefined;
   readonly context: Uint8Array;
@@ -205,11 +205,11 @@ export class HistoryRecorder {
   }
 
   /** Where the answer names no dot, the growth of the context tells it: see `addedDot`. */
-  writeAnswered(attempt: WriteAttempt, answer: WriteAnswer): HeldContext {
-    const held = this.open(attempt, answer.context);
-    const { report } = answer;
+  writeResponded(attempt: WriteAttempt, response: ReplicaWriteResponse): HeldContext {
+    const held = this.open(attempt, response.context);
+    const { report } = response;
     let dot: DotName | undefined;
-    if (answer.dot !== undefined) dot = dotName(answer.dot);
+    if (response.dot !== undefined) dot = dotName(response.dot);
     else if (report !== undefined) dot = addedDot(attempt.context ?? nothingSeen, held.seen);
     this.#end(attempt);
     attempt.outcome = {
@@ -246,7 +246,7 @@ export class HistoryRecorder {
     if (this.#trace !== undefined) this.#tell(attempt, `${attempt.outcome.kind}: ${code} ${message}`);
   }
 
-  readAnswered(attempt: ReadAttempt, response: GetResponse): HeldContext {
+  readResponded(attempt: ReadAttempt, response: GetResponse): HeldContext {
     const held = this.open(attempt, response.context);
     const report = response.report as ReadReport;
     this.#end(attempt);

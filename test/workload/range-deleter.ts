@@ -68,15 +68,15 @@ export class RangeDeleter {
     const request = StartDeleteRequest.create({ range: this.#range });
     const started = await transport.startDelete(request, { timeoutMs });
     if (started.kind === 'failed') return [`the last deletion: ${started.message}`];
-    const id = started.answer.operation?.id ?? '';
+    const id = started.response.operation?.id ?? '';
     for (let isRunning = true; isRunning; await this.#pause(200)) {
       const seen = await transport.operation(GetOperationRequest.create({ id }), { timeoutMs });
-      isRunning = seen.kind === 'failed' || seen.answer.operation?.state === LongRunning_State.STATE_RUNNING;
+      isRunning = seen.kind === 'failed' || seen.response.operation?.state === LongRunning_State.STATE_RUNNING;
     }
     const left: string[] = [];
     for (const key of this.#keys) {
-      const answer = await this.#get(key);
-      if (answer === undefined || numbersIn(answer).length > 0) left.push(key);
+      const response = await this.#get(key);
+      if (response === undefined || numbersIn(response).length > 0) left.push(key);
     }
     return left;
   }
@@ -127,9 +127,9 @@ export class RangeDeleter {
 
   async #read(key: string): Promise<void> {
     const least = this.kept.least(key);
-    const answer = await this.#get(key);
-    if (answer !== undefined)
-      this.kept.read(key, numbersIn(answer), least, this.#deps.env.clock.monotonicMs());
+    const response = await this.#get(key);
+    if (response !== undefined)
+      this.kept.read(key, numbersIn(response), least, this.#deps.env.clock.monotonicMs());
   }
 
   async #get(key: string): Promise<GetResponse | undefined> {
@@ -139,7 +139,7 @@ export class RangeDeleter {
       options: ReadOptions.create({ strength }),
     });
     const result = await random.pick(transports).get(request, { timeoutMs });
-    return result.kind === 'answered' ? result.answer : undefined;
+    return result.kind === 'answered' ? result.response : undefined;
   }
 
   #pause(ms: number): Promise<void> {

@@ -145,7 +145,7 @@ export class Scanner {
     rows.add(name, { bucket, key: text }, env.clock.monotonicMs());
     const read = reads.get(text);
     if (read === undefined || read.returnedMs !== Number.POSITIVE_INFINITY) return;
-    recorder.readAnswered(read, GetResponse.create({ ...result, report }));
+    recorder.readResponded(read, GetResponse.create({ ...result, report }));
   }
 
   #pause(msMax: number): Promise<void> {

@@ -12,9 +12,9 @@ test('a value comes back as its text, whatever its length', () => {
 test('damage, lost bytes and a tail of another value show', () => {
   const data = valueBytes('c1/17', 600);
   for (const at of [0, 4, 7, 100, 599]) {
-    const damaged = Uint8Array.from(data);
-    damaged[at] = (damaged[at] as number) ^ 1;
-    expect(valueText(damaged)).not.toBe('c1/17');
+    const corrupt = Uint8Array.from(data);
+    corrupt[at] = (corrupt[at] as number) ^ 1;
+    expect(valueText(corrupt)).not.toBe('c1/17');
   }
   expect(valueText(data.subarray(0, 500))).not.toBe('c1/17');
   const mixed = Uint8Array.from(data);

@@ -198,7 +198,7 @@ export class Watcher {
     while (reading === this.#reading) {
       const result = await random.pick(transports).get(request, { timeoutMs: readTimeoutMs });
       if (reading !== this.#reading) return undefined;
-      if (result.kind === 'answered') return this.#toldState(key, result.answer);
+      if (result.kind === 'answered') return this.#toldState(key, result.response);
       await new Promise<void>((resolve) => env.timers.after(100, resolve));
     }
     return undefined;

@@ -1,7 +1,7 @@
 /** Generates the tables of docs/reference/configuration.md from the schema and the doc comments of `Config`. */
 
 import { readFileSync } from 'node:fs';
-import { type Knob, knobs } from '../../src/config/schema.ts';
+import { type Setting, knobs } from '../../src/config/schema.ts';
 import { paragraph, table } from './markdown.ts';
 
 const source = ['config/config', 'config/tls-config', 'config/access-config', 'core/layout/bucket']
@@ -24,7 +24,7 @@ export function configurationReference(): string[] {
   });
 }
 
-function row(setting: Knob): string[] {
+function row(setting: Setting): string[] {
   const [description = '', documentedDefault] = fieldAt(setting.path).comment.split(' @default ');
   if (description === '') throw new Error(`${setting.path} has no doc comment`);
   return [`\`${setting.path}\``, documentedDefault ?? defaultText(setting), description];
@@ -34,7 +34,7 @@ const byteUnits = { GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10 };
 const timeUnits = { d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000 };
 
 /** The default as a file spells it, followed by a readable form of large sizes and durations. */
-function defaultText({ path, defaultJson }: Knob): string {
+function defaultText({ path, defaultJson }: Setting): string {
   if (defaultJson === undefined) return 'required';
   const value = Number(defaultJson);
   const units = /_ms(_|$)/.test(path) ? timeUnits : path.includes('bytes') ? byteUnits : {};

@@ -17,7 +17,7 @@ test('one result for each item, in the order in which they come; a failed item i
       writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
     },
   } as ItemStatus;
-  const answers = await node({
+  const responses = await node({
     batchWrite: async function* () {
       yield { index: 2, status: undefined, result: { $case: 'put', value: stored() } };
       yield { index: 0, status: exists, result: undefined };
@@ -25,7 +25,7 @@ test('one result for each item, in the order in which they come; a failed item i
     },
   });
   const results: string[] = [];
-  for await (const result of clientOf([answers]).batchWrite(
+  for await (const result of clientOf([responses]).batchWrite(
     keys.map((key) => ({ kind: 'put', ...key, value: 'v' }) as const),
   )) {
     results.push(
@@ -139,7 +139,7 @@ test('what failed for now has no result when its caller gives up', async () => {
 
 test('each write has a request id and the options of the batch, unless it has its own', async () => {
   const sent: string[] = [];
-  const answers = await node({
+  const responses = await node({
     batchWrite: async function* (request) {
       for (const [index, { op }] of request.mutations.entries()) {
         const options = op?.value.options;
@@ -149,7 +149,7 @@ test('each write has a request id and the options of the batch, unless it has it
     },
   });
   const write = { kind: 'put', bucket: 'b', key: 'k', value: 'v' } as const;
-  for await (const _ of clientOf([answers]).batchWrite([write, { ...write, replicas: 3 }], { replicas: 2 }));
+  for await (const _ of clientOf([responses]).batchWrite([write, { ...write, replicas: 3 }], { replicas: 2 }));
   expect(sent).toEqual(['2 16', '3 16']);
 });
 
@@ -163,7 +163,7 @@ test('the request ids of the items are those that the server makes of the id of 
 
 test('a loop that is left ends the call', async () => {
   let ended = false;
-  const answers = await node({
+  const responses = await node({
     batchGet: async function* (_, context) {
       context.signal.addEventListener('abort', () => {
         ended = true;
@@ -172,7 +172,7 @@ test('a loop that is left ends the call', async () => {
       await new Promise(() => undefined);
     },
   });
-  for await (const _ of clientOf([answers]).batchGet(keys)) break;
+  for await (const _ of clientOf([responses]).batchGet(keys)) break;
   await expect.poll(() => ended).toBe(true);
 });
 

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { PutResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import type { Condition } from '../src/index.ts';
-import { type FakeNode, refuse, stored } from './support/fake-node.ts';
+import { type FakeNode, reject, stored } from './support/fake-node.ts';
 import { clientOf, failureOf, nobody, node } from './support/fixtures.ts';
 
 const contention = {
@@ -24,7 +24,7 @@ describe('a condition that is false', () => {
       const busy = await node({
         put: (_, context) => {
           calls += 1;
-          return calls === 1 ? refuse(context, Status.ABORTED, 'busy', contention) : no();
+          return calls === 1 ? reject(context, Status.ABORTED, 'busy', contention) : no();
         },
       });
       const result = await clientOf([busy]).compareAndSet('b', 'k', condition, 'mine');
@@ -65,7 +65,7 @@ describe('a write that may have been applied before says so', () => {
         retries.push(
           mutations.map(({ op }) => (op?.$case === 'put' ? op.value.options?.retry : undefined) ?? false),
         );
-        if (retries.length === 1) refuse(context, Status.ABORTED, 'busy', contention);
+        if (retries.length === 1) reject(context, Status.ABORTED, 'busy', contention);
         for (const index of mutations.keys())
           yield { index, status: undefined, result: { $case: 'put', value: stored() } };
       },

@@ -31,9 +31,9 @@ test('other reasons are named, too, where they are known', () => {
 });
 
 test('of several endpoints the one with a mistake says most', () => {
-  const refused = 'Error: connect ECONNREFUSED';
+  const rejected = 'Error: connect ECONNREFUSED';
   const three = [
-    problem('a:1', refused),
+    problem('a:1', rejected),
     problem('b:1', 'Error: unsuitable certificate purpose'),
     problem('c:1', 'null'),
   ];

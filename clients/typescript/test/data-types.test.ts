@@ -13,7 +13,7 @@ import {
   WriteOutcome,
   WriteReport,
 } from '../src/gen/kindred/v1/types.ts';
-import { refuse } from './support/fake-node.ts';
+import { reject } from './support/fake-node.ts';
 import { clientOf, failureOf, node } from './support/fixtures.ts';
 
 const report = WriteReport.fromPartial({});
@@ -31,7 +31,7 @@ async function tallyNode(requests: UpdateRequest[], failures = 0): Promise<Await
     update: async (request, context) => {
       requests.push(request);
       if (left-- > 0) {
-        refuse(context, Status.UNAVAILABLE, 'later', {
+        reject(context, Status.UNAVAILABLE, 'later', {
           writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
           safeToRetry: true,
         });
@@ -71,7 +71,7 @@ test('an exact counter sends what it has added in all, and leaves out what has f
         const total = change?.$case === 'runningTotal' ? change.value : undefined;
         const outcome = failures[totals.push(total) - 1];
         if (outcome !== undefined)
-          refuse(context, outcome === 'UNKNOWN' ? Status.ABORTED : Status.FAILED_PRECONDITION, 'no', {
+          reject(context, outcome === 'UNKNOWN' ? Status.ABORTED : Status.FAILED_PRECONDITION, 'no', {
             reason: ErrorReason.ERROR_REASON_WRITER_EXPIRED,
             writeOutcome: WriteOutcome[`WRITE_OUTCOME_${outcome}`],
           });
@@ -107,13 +107,13 @@ async function countingNode(totals: string[], script: Record<number, ErrorReason
         const isExpired = told === ErrorReason.ERROR_REASON_WRITER_EXPIRED;
         const { WRITE_OUTCOME_NOT_APPLIED, WRITE_OUTCOME_UNKNOWN } = WriteOutcome;
         const writeOutcome = isExpired ? WRITE_OUTCOME_NOT_APPLIED : WRITE_OUTCOME_UNKNOWN;
-        refuse(context, Status.ABORTED, 'no', { reason: told, writeOutcome });
+        reject(context, Status.ABORTED, 'no', { reason: told, writeOutcome });
       }
       const isFirst = total?.writerId.length === 0;
       const value = told === 'no value' ? undefined : { count: total?.total ?? '0' };
       return UpdateResponse.fromPartial({ value, report, ...(isFirst && { writerId: Buffer.from('w') }) });
     },
-    get: (_, context) => refuse(context, Status.PERMISSION_DENIED, 'may only write', {}),
+    get: (_, context) => reject(context, Status.PERMISSION_DENIED, 'may only write', {}),
   });
 }
 

@@ -5,7 +5,7 @@ import { failureOfCall, isRetryable, outcomeOf } from '../src/failure.ts';
 import { Status as RpcStatus } from '../src/gen/google/rpc/status.ts';
 import { ErrorDetail, ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 
-function refused(code: Status, detail: Partial<ErrorDetail>): ReturnType<typeof failureOfCall> {
+function rejected(code: Status, detail: Partial<ErrorDetail>): ReturnType<typeof failureOfCall> {
   const packed = RpcStatus.encode({
     code,
     message: '',
@@ -43,21 +43,21 @@ describe('with a detail', () => {
     const again = transient.includes(name);
     test(`${name} is ${again ? '' : 'not '}tried again`, () => {
       const detail = { reason: ErrorReason[name], safeToRetry: true };
-      expect(isRetryable(refused(Status.UNAVAILABLE, detail))).toBe(again);
-      expect(isRetryable(refused(Status.UNAVAILABLE, { ...detail, safeToRetry: false }))).toBe(false);
+      expect(isRetryable(rejected(Status.UNAVAILABLE, detail))).toBe(again);
+      expect(isRetryable(rejected(Status.UNAVAILABLE, { ...detail, safeToRetry: false }))).toBe(false);
     });
   }
 
   test('a reason of a later server goes by the code', () => {
     const detail = { reason: 999 as ErrorReason, safeToRetry: true };
-    expect(isRetryable(refused(Status.UNAVAILABLE, detail))).toBe(true);
-    expect(isRetryable(refused(Status.INVALID_ARGUMENT, detail))).toBe(false);
+    expect(isRetryable(rejected(Status.UNAVAILABLE, detail))).toBe(true);
+    expect(isRetryable(rejected(Status.INVALID_ARGUMENT, detail))).toBe(false);
   });
 
   test('the outcome is what the server says, and unknown if it says nothing', () => {
     const { WRITE_OUTCOME_NOT_APPLIED, WRITE_OUTCOME_UNKNOWN, WRITE_OUTCOME_UNSPECIFIED } = WriteOutcome;
     const outcomes = [WRITE_OUTCOME_NOT_APPLIED, WRITE_OUTCOME_UNKNOWN, WRITE_OUTCOME_UNSPECIFIED].map(
-      (writeOutcome) => outcomeOf(refused(Status.ABORTED, { writeOutcome })),
+      (writeOutcome) => outcomeOf(rejected(Status.ABORTED, { writeOutcome })),
     );
     expect(outcomes).toEqual(['NOT_APPLIED', 'UNKNOWN', 'UNKNOWN']);
   });

@@ -13,7 +13,7 @@ function resultOf({ id, op }: Operation): PipelineResponse['results'][number] {
 }
 
 /** Answers each message with one of the same size, and tells of both. */
-async function* answerAll(
+async function* responseAll(
   requests: AsyncIterable<PipelineRequest>,
   sizes: number[] = [],
 ): AsyncGenerator<PipelineResponse> {
@@ -25,8 +25,8 @@ async function* answerAll(
 
 describe('a pipeline', () => {
   test('answers each operation with its own result', async () => {
-    const answers = await node({ pipeline: (requests) => answerAll(requests) });
-    await using pipeline = clientOf([answers]).pipeline();
+    const responses = await node({ pipeline: (requests) => responseAll(requests) });
+    await using pipeline = clientOf([responses]).pipeline();
     const keys = Array.from({ length: 100 }, (_, i) => `key ${i}`);
     const results = await Promise.all(keys.map((key) => pipeline.get('b', key)));
     expect(results.map((result) => result.state === 'found' && result.value.text())).toEqual(keys);
@@ -34,8 +34,8 @@ describe('a pipeline', () => {
 
   test('sends what was asked for in one turn as one message, and at most 1,000 in one', async () => {
     const sizes: number[] = [];
-    const answers = await node({ pipeline: (requests) => answerAll(requests, sizes) });
-    const client = clientOf([answers]);
+    const responses = await node({ pipeline: (requests) => responseAll(requests, sizes) });
+    const client = clientOf([responses]);
     await client.pipeline().close();
     await using pipeline = client.pipeline({ inFlight: 5000 });
     await pipeline.get('b', 'connects');
@@ -46,8 +46,8 @@ describe('a pipeline', () => {
 
   test('sends about 1 MiB in a message', async () => {
     const sizes: number[] = [];
-    const answers = await node({ pipeline: (requests) => answerAll(requests, sizes) });
-    await using pipeline = clientOf([answers]).pipeline();
+    const responses = await node({ pipeline: (requests) => responseAll(requests, sizes) });
+    await using pipeline = clientOf([responses]).pipeline();
     await pipeline.get('b', 'connects');
     sizes.length = 0;
     const value = Buffer.alloc(300_000);
@@ -111,7 +111,7 @@ describe('a pipeline', () => {
   });
 
   test('tells of an item that failed, and of no other', async () => {
-    const refuses = await node({
+    const rejects = await node({
       pipeline: async function* (requests) {
         for await (const { operations } of requests) {
           yield {
@@ -136,7 +136,7 @@ describe('a pipeline', () => {
         }
       },
     });
-    await using pipeline = clientOf([refuses]).pipeline();
+    await using pipeline = clientOf([rejects]).pipeline();
     const first = pipeline.put('b', 'a', 'v');
     const error = await failureOf(pipeline.put('b', 'b', 'v', { blind: 'REJECT' }));
     expect(error).toMatchObject({ reason: 'KEY_EXISTS', outcome: 'NOT_APPLIED', attempts: 1 });
@@ -170,14 +170,14 @@ describe('a pipeline', () => {
   });
 
   test('fails what has no token, and goes on when there is one', async () => {
-    const answers = await node({ pipeline: (requests) => answerAll(requests) });
+    const responses = await node({ pipeline: (requests) => responseAll(requests) });
     const cause = new Error('the file is gone');
     let isGone = true;
     const token = (): string => {
       if (isGone) throw cause;
       return 'secret';
     };
-    await using pipeline = clientOf([answers], { token }).pipeline({ inFlight: 1 });
+    await using pipeline = clientOf([responses], { token }).pipeline({ inFlight: 1 });
     // The first waits for a connection, the others for their turn: so many that none may begin within the end of another.
     const errors = await Promise.all(
       Array.from({ length: 2500 }, () => failureOf(pipeline.put('b', 'k', 'v', { timeoutMs: 60_000 }))),
@@ -189,7 +189,7 @@ describe('a pipeline', () => {
   });
 
   test('passes on that the node does not know the caller when there is no other token', async () => {
-    const refuses = await node({
+    const rejects = await node({
       pipeline: async function* (requests) {
         for await (const { operations } of requests) {
           const status = { code: Status.UNAUTHENTICATED, message: 'who is it?', detail: undefined };
@@ -202,7 +202,7 @@ describe('a pipeline', () => {
       if (++asked > 1) throw new Error('the file is gone');
       return 'secret';
     };
-    await using pipeline = clientOf([refuses], { token }).pipeline();
+    await using pipeline = clientOf([rejects], { token }).pipeline();
     const error = await failureOf(pipeline.get('b', 'k'));
     expect(error).toMatchObject({ code: 'UNAUTHENTICATED', message: 'who is it?' });
   });
@@ -238,21 +238,21 @@ describe('a pipeline', () => {
     const late = failureOf(silenced.put('b', 'k', 'v', { timeoutMs: 300 }));
     await silenced.close();
     expect(await late).toMatchObject({ code: 'DEADLINE_EXCEEDED' });
-    const answered = client.pipeline();
-    await answered.get('b', 'k');
-    await answered.close();
+    const responded = client.pipeline();
+    await responded.get('b', 'k');
+    await responded.close();
     await expect.poll(() => cancelled).toBe(2);
   });
 
   test('closes with its client, when all are answered', async () => {
     let isEnded = false;
-    const answers = await node({
+    const responses = await node({
       pipeline: async function* (requests) {
-        yield* answerAll(requests);
+        yield* responseAll(requests);
         isEnded = true;
       },
     });
-    const client = clientOf([answers]);
+    const client = clientOf([responses]);
     const pipeline = client.pipeline();
     await pipeline.get('b', 'connects');
     const underWay = pipeline.get('b', 'k');
@@ -264,12 +264,12 @@ describe('a pipeline', () => {
   });
 
   test('closes when all are answered, and takes no more', async () => {
-    const answers = await node({ pipeline: (requests) => answerAll(requests) });
-    const pipeline = clientOf([answers]).pipeline();
-    let answered = 0;
-    const results = Array.from({ length: 10 }, () => pipeline.get('b', 'k').then(() => (answered += 1)));
+    const responses = await node({ pipeline: (requests) => responseAll(requests) });
+    const pipeline = clientOf([responses]).pipeline();
+    let responded = 0;
+    const results = Array.from({ length: 10 }, () => pipeline.get('b', 'k').then(() => (responded += 1)));
     await pipeline.close();
-    expect(answered).toBe(10);
+    expect(responded).toBe(10);
     await Promise.all(results);
     expect(await failureOf(pipeline.put('b', 'k', 'v'))).toMatchObject({
       outcome: 'NOT_APPLIED',

@@ -2,7 +2,7 @@ import { Status } from 'nice-grpc';
 import { describe, expect, test } from 'vitest';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import { Client, type ClientOptions, Context } from '../src/index.ts';
-import { type FakeNode, found, refuse, stored } from './support/fake-node.ts';
+import { type FakeNode, found, reject, stored } from './support/fake-node.ts';
 import { clientOf, failureOf, nobody, node, resettingNode } from './support/fixtures.ts';
 
 const notEnough = {
@@ -24,7 +24,7 @@ describe('what is sent again', () => {
     const fails = await node({
       put: (request, context) => {
         ids.push(Buffer.from(request.options?.requestId ?? []).toString('hex'));
-        if (ids.length < 3) refuse(context, Status.UNAVAILABLE, 'too few', notEnough);
+        if (ids.length < 3) reject(context, Status.UNAVAILABLE, 'too few', notEnough);
         return stored();
       },
     });
@@ -36,11 +36,11 @@ describe('what is sent again', () => {
   });
 
   test('through the other endpoint', async () => {
-    let refused = 0;
+    let rejected = 0;
     const draining = await node({
       get: (_, context) => {
-        refused += 1;
-        return refuse(context, Status.UNAVAILABLE, 'going away', {
+        rejected += 1;
+        return reject(context, Status.UNAVAILABLE, 'going away', {
           reason: ErrorReason.ERROR_REASON_NODE_DRAINING,
           safeToRetry: true,
         });
@@ -49,9 +49,9 @@ describe('what is sent again', () => {
     const healthy = await node({ get: () => found('here') });
     const client = clientOf([draining, healthy]);
     for (let i = 0; i < 10; i++) expect(await client.get('b', 'k')).toMatchObject({ state: 'found' });
-    expect(refused).toBeGreaterThan(0);
+    expect(rejected).toBeGreaterThan(0);
     // Never twice in one operation: there is another endpoint.
-    expect(refused).toBeLessThanOrEqual(10);
+    expect(rejected).toBeLessThanOrEqual(10);
   });
 
   test('no more often than the caller allows; the error tells how often', async () => {
@@ -59,7 +59,7 @@ describe('what is sent again', () => {
     const fails = await node({
       put: (_, context) => {
         calls += 1;
-        return refuse(context, Status.UNAVAILABLE, 'too few', notEnough);
+        return reject(context, Status.UNAVAILABLE, 'too few', notEnough);
       },
     });
     const error = await failureOf(clientOf([fails]).put('b', 'k', 'v', { attempts: 2 }));
@@ -82,7 +82,7 @@ describe('what is sent again', () => {
     const exists = await node({
       put: (_, context) => {
         calls += 1;
-        return refuse(context, Status.FAILED_PRECONDITION, 'there is one', {
+        return reject(context, Status.FAILED_PRECONDITION, 'there is one', {
           reason: ErrorReason.ERROR_REASON_KEY_EXISTS,
           writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
           safeToRetry: true,
@@ -102,7 +102,7 @@ describe('what is sent again', () => {
       get: (_, context) => {
         times.push(performance.now());
         if (times.length > 1) return found('now');
-        return refuse(context, Status.RESOURCE_EXHAUSTED, 'busy', {
+        return reject(context, Status.RESOURCE_EXHAUSTED, 'busy', {
           reason: ErrorReason.ERROR_REASON_NODE_OVERLOADED,
           safeToRetry: true,
           retryAfter: { seconds: 0, nanos: 300e6 },
@@ -148,8 +148,8 @@ describe('what became of the write', () => {
     const node1 = await node({
       put: (_, context) => {
         calls += 1;
-        if (calls === 1) refuse(context, Status.DEADLINE_EXCEEDED, 'too slow', timeout);
-        return refuse(context, Status.FAILED_PRECONDITION, 'there is one', {
+        if (calls === 1) reject(context, Status.DEADLINE_EXCEEDED, 'too slow', timeout);
+        return reject(context, Status.FAILED_PRECONDITION, 'there is one', {
           reason: ErrorReason.ERROR_REASON_KEY_EXISTS,
           writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
           safeToRetry: true,
@@ -254,7 +254,7 @@ test('a token that cannot be had is a failure that tells what became of the writ
     return 'secret';
   };
   const fails = await node({
-    put: (_, context) => refuse(context, Status.DEADLINE_EXCEEDED, 'too slow', timeout),
+    put: (_, context) => reject(context, Status.DEADLINE_EXCEEDED, 'too slow', timeout),
   });
   const client = clientOf([fails], { token });
   const written = await failureOf(client.put('b', 'k', 'v'));
@@ -281,7 +281,7 @@ describe('time and cancellation', () => {
     const silent = await node({
       get: (_, context) => {
         timeouts.push(Number.parseInt(context.metadata.get('grpc-timeout') ?? '', 10));
-        if (timeouts.length === 1) refuse(context, Status.DEADLINE_EXCEEDED, 'too slow', timeout);
+        if (timeouts.length === 1) reject(context, Status.DEADLINE_EXCEEDED, 'too slow', timeout);
         return new Promise(() => undefined);
       },
     });

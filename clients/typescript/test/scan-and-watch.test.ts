@@ -5,7 +5,7 @@ import { WatchTopologyResponse } from '../src/gen/kindred/v1/topology.ts';
 import { ErrorReason, MergedValue, Version } from '../src/gen/kindred/v1/types.ts';
 import { type WatchRequest, WatchResponse, KeyChange as WireChange } from '../src/gen/kindred/v1/watch.ts';
 import type { KeyState, WatchEvent } from '../src/index.ts';
-import { found, refuse } from './support/fake-node.ts';
+import { found, reject } from './support/fake-node.ts';
 import { clientOf, failureOf, node, resettingNode } from './support/fixtures.ts';
 
 const bytes = (text: string): Buffer => Buffer.from(text);
@@ -38,7 +38,7 @@ describe('a scan', () => {
       async function* (request: ScanRequest, context: CallContext) {
         requests.push(request);
         yield page(['a', 'b'], 'behind b');
-        refuse(context, Status.UNAVAILABLE, 'draining', draining);
+        reject(context, Status.UNAVAILABLE, 'draining', draining);
       },
       async function* (request: ScanRequest) {
         requests.push(request);
@@ -96,9 +96,9 @@ describe('a scan', () => {
     const scan = async function* (): AsyncGenerator<ScanResponse> {
       yield page(['a'], 'behind a', true);
     };
-    const answers = await node({ scan });
+    const responses = await node({ scan });
     for (const timeoutMs of [2 ** 31, Number.POSITIVE_INFINITY])
-      expect(await textsOf(clientOf([answers]).scan('b', { timeoutMs }))).toEqual(['a']);
+      expect(await textsOf(clientOf([responses]).scan('b', { timeoutMs }))).toEqual(['a']);
   });
 
   test('reopens with a fresh token when its token expires, and fails if that one is rejected', async () => {
@@ -106,7 +106,7 @@ describe('a scan', () => {
     const scan = async function* (_: ScanRequest, context: CallContext): AsyncGenerator<ScanResponse> {
       seen.push(context.metadata.get('authorization'));
       if (seen.length < 3) yield page([`key ${seen.length}`], 'next');
-      refuse(context, Status.UNAUTHENTICATED, 'the token has expired', { safeToRetry: true });
+      reject(context, Status.UNAUTHENTICATED, 'the token has expired', { safeToRetry: true });
     };
     const client = clientOf([await node({ scan })], { token: () => `token${seen.length}` });
     const texts: string[] = [];
@@ -132,7 +132,7 @@ describe('a scan', () => {
       yield page(['a'], 'behind a');
       const isUnknown = request.range?.bucket === 'nowhere';
       if (isUnknown) {
-        refuse(context, Status.NOT_FOUND, 'no bucket', { reason: ErrorReason.ERROR_REASON_BUCKET_UNKNOWN });
+        reject(context, Status.NOT_FOUND, 'no bucket', { reason: ErrorReason.ERROR_REASON_BUCKET_UNKNOWN });
       }
     };
     const client = clientOf([await node({ scan })]);
@@ -141,13 +141,13 @@ describe('a scan', () => {
     expect(unknown).toMatchObject({ code: 'NOT_FOUND', outcome: 'NONE', attempts: 1 });
     expect([keys, calls]).toEqual([['a'], 1]);
 
-    const refusing = await node({
+    const rejecting = await node({
       // biome-ignore lint/correctness/useYield: it never gets that far
       scan: async function* (_, context) {
-        refuse(context, Status.UNAVAILABLE, 'draining', draining);
+        reject(context, Status.UNAVAILABLE, 'draining', draining);
       },
     });
-    const late = await failureOf(clientOf([refusing]).count('b', { timeoutMs: 300 }));
+    const late = await failureOf(clientOf([rejecting]).count('b', { timeoutMs: 300 }));
     expect(late).toMatchObject({ code: 'UNAVAILABLE', reason: 'NODE_DRAINING' });
     expect(late.attempts).toBeGreaterThan(1);
   });
@@ -182,7 +182,7 @@ describe('a watch', () => {
       if (requests.length === 1) {
         yield WatchResponse.fromPartial({ resumeToken: bytes('begun') });
         yield WatchResponse.fromPartial({ synced: true, resumeToken: bytes('in step') });
-        refuse(context, Status.UNAVAILABLE, 'draining', draining);
+        reject(context, Status.UNAVAILABLE, 'draining', draining);
       }
       const changes = [
         WireChange.fromPartial({ key: { key: bytes('a') }, state: found('1'), replayed: true }),

@@ -13,7 +13,7 @@ class RecordingClient implements Pick<SessionClient, 'get' | 'put' | 'update'> {
   mostUnderWay = 0;
   readonly timeoutsMs: (number | undefined)[] = [];
   /** What an operation waits for. */
-  beforeAnswer: () => Promise<void> = () => new Promise((resolve) => setImmediate(resolve));
+  beforeResponse: () => Promise<void> = () => new Promise((resolve) => setImmediate(resolve));
 
   get(_: string, name: string, options: GetOptions = {}) {
     return this.#during(`get ${text(options.minContext)}`, () => this.#key(name).get(options));
@@ -34,11 +34,11 @@ class RecordingClient implements Pick<SessionClient, 'get' | 'put' | 'update'> {
     return key;
   }
 
-  async #during<Answer>(what: string, operation: () => Promise<Answer>): Promise<Answer> {
+  async #during<Response>(what: string, operation: () => Promise<Response>): Promise<Response> {
     this.given.push(what);
     this.underWay += 1;
     this.mostUnderWay = Math.max(this.mostUnderWay, this.underWay);
-    await this.beforeAnswer();
+    await this.beforeResponse();
     this.underWay -= 1;
     return operation();
   }
@@ -76,8 +76,8 @@ test('operations on one key go one after the other, those on others at once', as
 test('an operation that waits for its turn ends with its time and its signal, and lets nobody overtake', async () => {
   const client = new RecordingClient();
   const session = sessionOn(client);
-  const { promise: answered, resolve: answer } = Promise.withResolvers<void>();
-  client.beforeAnswer = () => answered;
+  const { promise: responded, resolve: response } = Promise.withResolvers<void>();
+  client.beforeResponse = () => responded;
   const first = session.put('b', 'k', 'one');
   const controller = new AbortController();
   const late = failureOf(session.put('b', 'k', 'two', { timeoutMs: 20 }));
@@ -87,7 +87,7 @@ test('an operation that waits for its turn ends with its time and its signal, an
   expect(await aborted).toMatchObject({ name: 'AbortError', outcome: 'NONE', attempts: 0 });
   expect(await late).toMatchObject({ code: 'DEADLINE_EXCEEDED', outcome: 'NOT_APPLIED', attempts: 0 });
   expect(client.given).toEqual(['put -']);
-  answer();
+  response();
   await Promise.all([first, last]);
   expect(client.given).toEqual(['put -', 'put [1]']);
   expect(client.mostUnderWay).toBe(1);

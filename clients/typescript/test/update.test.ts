@@ -149,7 +149,7 @@ describe('an update', () => {
       }),
       delete: key.delete.bind(key),
       get: async (options: GetOptions): Promise<GetResult> => {
-        if (key.writes > 0) throw refusal('BUCKET_UNKNOWN', 'UNKNOWN');
+        if (key.writes > 0) throw rejection('BUCKET_UNKNOWN', 'UNKNOWN');
         return key.get(options);
       },
     };
@@ -166,9 +166,9 @@ describe('an update', () => {
 
   test('calls the function again when its write certainly was not applied', async () => {
     const key = new MemoryKey();
-    let refusals = 2;
+    let rejections = 2;
     key.beforeWrite = () => {
-      if (refusals-- > 0) throw refusal('TOO_MANY_SIBLINGS', 'NOT_APPLIED');
+      if (rejections-- > 0) throw rejection('TOO_MANY_SIBLINGS', 'NOT_APPLIED');
     };
     let calls = 0;
     await update(key, () => `call ${++calls}`);
@@ -178,7 +178,7 @@ describe('an update', () => {
   test('does not call the function again when its write may have been applied', async () => {
     const key = new MemoryKey();
     key.beforeWrite = () => {
-      throw refusal('TOO_MANY_SIBLINGS', 'UNKNOWN');
+      throw rejection('TOO_MANY_SIBLINGS', 'UNKNOWN');
     };
     let calls = 0;
     await expect(update(key, () => `call ${++calls}`)).rejects.toMatchObject({ outcome: 'UNKNOWN' });
@@ -201,7 +201,7 @@ describe('an update', () => {
     const key = new MemoryKey();
     key.race('theirs');
     key.beforeWrite = () => {
-      throw refusal('TOO_MANY_SIBLINGS', 'NOT_APPLIED');
+      throw rejection('TOO_MANY_SIBLINGS', 'NOT_APPLIED');
     };
     const error = await update(key, () => 'ours', { updateAttempts: 2 }).catch((thrown: unknown) => thrown);
     expect(error).toBeInstanceOf(ConflictError);
@@ -214,7 +214,7 @@ describe('an update', () => {
     const key = new MemoryKey();
     key.beforeWrite = () => key.race('theirs');
     // Of a kind that would be a lost race, had the write itself met it.
-    const problem = refusal('TOO_MANY_SIBLINGS', 'NOT_APPLIED');
+    const problem = rejection('TOO_MANY_SIBLINGS', 'NOT_APPLIED');
     let calls = 0;
     const error = await update(key, () => `call ${++calls}`, {
       resolver: () => {
@@ -234,7 +234,7 @@ describe('an update', () => {
   test('says that its value is written when resolving fails otherwise', async () => {
     const key = new MemoryKey();
     key.beforeWrite = () => {
-      if (key.writes > 0) throw refusal('BUCKET_UNKNOWN', 'NOT_APPLIED');
+      if (key.writes > 0) throw rejection('BUCKET_UNKNOWN', 'NOT_APPLIED');
       key.race('["theirs"]');
     };
     const error = await update(key, add('ours'), { resolver: jsonSetUnion }).catch(
@@ -245,7 +245,7 @@ describe('an update', () => {
   });
 });
 
-function refusal(
+function rejection(
   reason: 'TOO_MANY_SIBLINGS' | 'BUCKET_UNKNOWN',
   outcome: 'NOT_APPLIED' | 'UNKNOWN',
 ): KindredError {

@@ -22,9 +22,9 @@ export function audited(service: Service, audit: Pick<AuditLog, 'tell'> | undefi
         request: shown(request),
       } as const;
       try {
-        const answer = await handle(request, call);
+        const response = await handle(request, call);
         audit.tell({ ...event, outcome: 'done' });
-        return answer;
+        return response;
       } catch (error) {
         audit.tell({ ...event, outcome: 'failed' });
         throw error;

@@ -9,7 +9,7 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 import { type ClusterServiceClient, ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { ErrorReason, WriteOutcome } from '../../gen/kindred/v1/types.ts';
-import type { Refusal } from '../../reconfiguration/admin/administration.ts';
+import type { Rejection } from '../../reconfiguration/admin/administration.ts';
 import { EngineError } from '../../storage/engine.ts';
 
 type CallOptions = { readonly onTrailer: (trailer: Metadata) => void };
@@ -109,12 +109,12 @@ test.each([
   ['state', 9, 9, WriteOutcome.WRITE_OUTCOME_NOT_APPLIED],
   ['unreachable', 14, 10, WriteOutcome.WRITE_OUTCOME_UNKNOWN],
 ] as const)('a refusal for the %s has a code of its own', async (cause, planCode, applyCode, outcome) => {
-  const refusal: Refusal = { kind: 'refused', cause, reason: 'n9 is no member: do something else' };
-  administration.refusal = refusal;
+  const rejection: Rejection = { kind: 'refused', cause, reason: 'n9 is no member: do something else' };
+  administration.refusal = rejection;
   const planned = await failureOf((options: CallOptions) => client.planChange({ add: ['n9'] }, options));
-  expect([planned.code, planned.details]).toEqual([planCode, refusal.reason]);
+  expect([planned.code, planned.details]).toEqual([planCode, rejection.reason]);
   const applied = await failureOf((options: CallOptions) => client.applyChange({ planId: 'x' }, options));
-  expect([applied.code, applied.details]).toEqual([applyCode, refusal.reason]);
+  expect([applied.code, applied.details]).toEqual([applyCode, rejection.reason]);
   expect(applied.detail?.writeOutcome).toBe(outcome);
 });
 

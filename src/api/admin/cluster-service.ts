@@ -182,13 +182,13 @@ const states: Readonly<Record<MemberStatus['role'], MemberState>> = {
 };
 
 function memberMessage(
-  { member, role, isDecider, progress }: MemberStatus,
+  { member, role, isVoter, progress }: MemberStatus,
   layout: ClusterDependencies['layout'],
 ): ClusterMember {
   return {
     ...nodeMessage(member, states[role]),
     ownedFraction: ownedFraction(member, role, layout),
-    decides: isDecider,
+    decides: isVoter,
     progress: progress && {
       done: progress.done,
       partitions: progress.partitions,

@@ -65,8 +65,8 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
       async inspectKey(request: InspectKeyRequest, call: Call): Promise<InspectKeyResponse> {
         // Whoever may inspect a key need not be allowed to read its values.
         const target = keyTarget(request.key);
-        const refusal = request.includeData ? call.rights?.refusal('read', target) : undefined;
-        if (refusal !== undefined) throw new OperationError(refusal);
+        const rejection = request.includeData ? call.rights?.refusal('read', target) : undefined;
+        if (rejection !== undefined) throw new OperationError(rejection);
         const mayRead = call.rights?.allows('read', target) !== false;
         const shown = request.includeData ? 'all' : mayRead ? 'metadata' : 'nothing';
         const { bucket, recordKey } = namedKey(request.key, topology.buckets, limits);
@@ -75,17 +75,17 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         const placement = topology.placementFor(bucket.replication);
         const partition = partitionOf(tokenOf(topology.hash64, recordKey), placement.layout.partitions);
         let merged: VersionedRecord | undefined;
-        for (const { answer } of views) {
-          if (answer.kind !== 'found') continue;
+        for (const { response } of views) {
+          if (response.kind !== 'found') continue;
           merged =
-            merged === undefined ? answer.record : mergeRecords(merged, answer.record, bucket.conflictPolicy);
+            merged === undefined ? response.record : mergeRecords(merged, response.record, bucket.conflictPolicy);
         }
         return {
           replicas: views.map((view) => ({
             nodeId: view.node,
-            home: placement.isHome(partition, view.node),
+            home: placement.isReplica(partition, view.node),
             state: nodeStateMessage(topology.viewOf(view.node).state),
-            ...viewMessage(view.answer, nowMicros, shown),
+            ...viewMessage(view.response, nowMicros, shown),
           })),
           merged: merged === undefined ? [] : versionsOf(merged, nowMicros, shown),
           explanation: explain(views, merged, nowMicros),
@@ -133,25 +133,25 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
 type ShownParts = 'all' | 'metadata' | 'nothing';
 
 function viewMessage(
-  answer: ReplicaView['answer'],
+  response: ReplicaView['response'],
   nowMicros: number,
   shown: ShownParts,
 ): Pick<WireView, 'versions' | 'contextText' | 'storedBytes' | 'error' | 'damaged'> {
   const empty = { versions: [], contextText: '', storedBytes: 0, error: undefined, damaged: false };
-  switch (answer.kind) {
+  switch (response.kind) {
     case 'found':
       return {
         ...empty,
-        versions: versionsOf(answer.record, nowMicros, shown),
-        contextText: clockText(answer.record.clock),
-        storedBytes: answer.bytes,
+        versions: versionsOf(response.record, nowMicros, shown),
+        contextText: clockText(response.record.clock),
+        storedBytes: response.bytes,
       };
     case 'absent':
       return empty;
     case 'damaged':
       return { ...empty, damaged: true };
     case 'unreachable':
-      return { ...empty, error: unreachable(answer.why) };
+      return { ...empty, error: unreachable(response.why) };
   }
 }
 
@@ -182,31 +182,31 @@ export function explain(
   merged: VersionedRecord | undefined,
   nowMicros: number,
 ): string {
-  const silent = views.filter(({ answer }) => answer.kind === 'unreachable').map(({ node }) => node);
-  const damaged = views.filter(({ answer }) => answer.kind === 'damaged').map(({ node }) => node);
+  const silent = views.filter(({ response }) => response.kind === 'unreachable').map(({ node }) => node);
+  const corrupt = views.filter(({ response }) => response.kind === 'damaged').map(({ node }) => node);
   const behind = views
-    .filter(({ answer }) => merged !== undefined && isBehind(answer, merged))
+    .filter(({ response }) => merged !== undefined && isBehind(response, merged))
     .map(({ node }) => node);
   const sentences = [stateSentence(merged, nowMicros, silent.length === views.length)];
   if (behind.length > 0) {
     sentences.push(
       `${list(behind)} ${behind.length === 1 ? 'has' : 'have'} not seen all of it; a read at QUORUM repairs that.`,
     );
-  } else if (merged !== undefined && silent.length + damaged.length === 0) {
+  } else if (merged !== undefined && silent.length + corrupt.length === 0) {
     sentences.push(views.length === 1 ? 'It has one replica.' : `All ${views.length} replicas agree.`);
   }
-  if (damaged.length > 0) {
+  if (corrupt.length > 0) {
     sentences.push(
-      `The record on ${list(damaged)} failed its checksum: it is not served, and is replaced from the others at the next read or write.`,
+      `The record on ${list(corrupt)} failed its checksum: it is not served, and is replaced from the others at the next read or write.`,
     );
   }
   if (silent.length > 0) sentences.push(`${list(silent)} gave no answer.`);
   return sentences.join(' ');
 }
 
-function isBehind(answer: ReplicaView['answer'], merged: VersionedRecord): boolean {
-  if (answer.kind === 'absent') return true;
-  return answer.kind === 'found' && clockText(answer.record.clock) !== clockText(merged.clock);
+function isBehind(response: ReplicaView['response'], merged: VersionedRecord): boolean {
+  if (response.kind === 'absent') return true;
+  return response.kind === 'found' && clockText(response.record.clock) !== clockText(merged.clock);
 }
 
 function stateSentence(merged: VersionedRecord | undefined, nowMicros: number, allSilent: boolean): string {

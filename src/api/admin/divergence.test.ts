@@ -88,16 +88,16 @@ function record(...counters: readonly number[]): VersionedRecord {
 }
 
 function views(
-  ...answers: readonly (VersionedRecord | 'absent' | 'damaged' | 'unreachable')[]
+  ...responses: readonly (VersionedRecord | 'absent' | 'damaged' | 'unreachable')[]
 ): ReplicaView[] {
-  return answers.map((answer, index) => ({
+  return responses.map((response, index) => ({
     node: nodeId(`n${index}`),
-    answer:
-      answer === 'unreachable'
-        ? { kind: answer, why: 'lost' }
-        : typeof answer === 'string'
-          ? { kind: answer }
-          : { kind: 'found', record: answer, bytes: 1 },
+    response:
+      response === 'unreachable'
+        ? { kind: response, why: 'lost' }
+        : typeof response === 'string'
+          ? { kind: response }
+          : { kind: 'found', record: response, bytes: 1 },
   }));
 }
 
@@ -124,14 +124,14 @@ test.each([
 
 test('a measurement counts, and what there was no time for is unknown', async () => {
   const env = new FakeEnv();
-  const answers = [
+  const responses = [
     views(record(1), record(1)),
     views(record(1), 'absent'),
     views(record(5), record(1)),
     views('unreachable', record(1)),
   ];
-  const keys = answers.map((_, index) => ({ bucket, recordKey: Buffer.from([index]) }));
-  const coordination = { inspect: async (key: Uint8Array) => answers[key[0] as number] as ReplicaView[] };
+  const keys = responses.map((_, index) => ({ bucket, recordKey: Buffer.from([index]) }));
+  const coordination = { inspect: async (key: Uint8Array) => responses[key[0] as number] as ReplicaView[] };
   expect(await measureDivergence(coordination, env, keys, 1_000)).toEqual({
     sampled: 3,
     divergent: 2,

@@ -106,7 +106,7 @@ export async function measureDivergence(
       const compared = compareViews(views, bucket);
       if (compared === 'unknown') {
         unknown++;
-        for (const { node, answer } of views) if (answer.kind === 'unreachable') silent.add(node);
+        for (const { node, response } of views) if (response.kind === 'unreachable') silent.add(node);
         continue;
       }
       sampled++;
@@ -127,25 +127,25 @@ export function compareViews(
   views: readonly ReplicaView[],
   bucket: Pick<Bucket, 'conflictPolicy'>,
 ): 'unknown' | { readonly differ: boolean; readonly lackedSinceMicros: number | undefined } {
-  if (views.some(({ answer }) => answer.kind === 'unreachable')) return 'unknown';
+  if (views.some(({ response }) => response.kind === 'unreachable')) return 'unknown';
   let merged: VersionedRecord | undefined;
-  for (const { answer } of views) {
-    if (answer.kind !== 'found') continue;
+  for (const { response } of views) {
+    if (response.kind !== 'found') continue;
     merged =
-      merged === undefined ? answer.record : mergeRecords(merged, answer.record, bucket.conflictPolicy);
+      merged === undefined ? response.record : mergeRecords(merged, response.record, bucket.conflictPolicy);
   }
-  if (new Set(views.map(nameOf)).size <= 1 && !views.some(({ answer }) => answer.kind === 'damaged')) {
+  if (new Set(views.map(nameOf)).size <= 1 && !views.some(({ response }) => response.kind === 'damaged')) {
     return { differ: false, lackedSinceMicros: undefined };
   }
   let lackedSinceMicros: number | undefined;
-  for (const { answer } of views) {
+  for (const { response } of views) {
     for (const { dot, writtenAt } of merged?.versions ?? []) {
-      if (answer.kind === 'found' && covers(answer.record.clock, dot)) continue;
+      if (response.kind === 'found' && covers(response.record.clock, dot)) continue;
       if (lackedSinceMicros === undefined || writtenAt < lackedSinceMicros) lackedSinceMicros = writtenAt;
     }
     // Of an update, only the time of the latest change is known.
     const { state, clock = emptyClock } = merged ?? {};
-    if (state === undefined || (answer.kind === 'found' && descends(answer.record.clock, clock))) continue;
+    if (state === undefined || (response.kind === 'found' && descends(response.record.clock, clock))) continue;
     if (lackedSinceMicros === undefined || state.changedAt < lackedSinceMicros)
       lackedSinceMicros = state.changedAt;
   }
@@ -153,9 +153,9 @@ export function compareViews(
 }
 
 /** A text that is equal for equal records. Clock and dots are enough, because a dot names one value. */
-function nameOf({ answer }: ReplicaView): string {
-  if (answer.kind !== 'found') return answer.kind;
-  const { clock, versions } = answer.record;
+function nameOf({ response }: ReplicaView): string {
+  if (response.kind !== 'found') return response.kind;
+  const { clock, versions } = response.record;
   return `${clock.map(dotText).join()} ${versions.map(({ dot }) => dotText(dot)).join()}`;
 }
 

@@ -12,7 +12,7 @@ interface AnyRequest {
   readonly changes?: readonly Change[];
 }
 
-interface AnyAnswer {
+interface AnyResponse {
   readonly versions?: GetResponse['versions'];
   /** What a write found whose condition was false. */
   readonly current?: GetResponse | undefined;
@@ -24,16 +24,16 @@ interface AnyAnswer {
 const changeBytes = 8;
 
 /** The approximate size of the key, the values and the changes in request and answer. */
-export function movedBytes(request: AnyRequest, answered: object): number {
-  const answer: AnyAnswer = answered;
+export function movedBytes(request: AnyRequest, responded: object): number {
+  const response: AnyResponse = responded;
   const { key } = request;
   let bytes = (key?.key.length ?? 0) + (key?.groupKey?.length ?? 0) + bytesOf(request.value);
   for (const change of request.changes ?? []) bytes += bytesOfChange(change);
-  for (const { body } of answer.versions ?? answer.current?.versions ?? []) {
+  for (const { body } of response.versions ?? response.current?.versions ?? []) {
     if (body?.$case === 'value') bytes += bytesOf(body.value);
     else if (body?.$case === 'merged') bytes += weightOfValue(body.value);
   }
-  return answer.value === undefined ? bytes : bytes + weightOfValue(answer.value);
+  return response.value === undefined ? bytes : bytes + weightOfValue(response.value);
 }
 
 function bytesOf(value: Value | undefined): number {

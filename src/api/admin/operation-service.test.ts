@@ -34,7 +34,7 @@ let closeChannel: () => void;
 /** Where the keys are that are deleted. */
 let keys: ClientPort;
 /** Comparisons that were begun, and do not end before they are cancelled. */
-let comparisons = 0;
+let exchanges = 0;
 
 beforeAll(async () => {
   const env = systemEnv();
@@ -43,7 +43,7 @@ beforeAll(async () => {
   const antiEntropy = {
     pairs: () => [{ peer, replication: 3, partitions: 8 }],
     compare: async ({ isStopped }: { readonly isStopped: () => boolean }) => {
-      comparisons++;
+      exchanges++;
       await until(async () => isStopped());
       return { kind: 'stopped' } as const;
     },
@@ -106,14 +106,14 @@ test('a repair says what it was asked for, and another one is refused with a rea
   const { operation } = await client.startRepair({ bucket: 'carts', dryRun: true });
   const id = operation?.id ?? '';
   expect(operation).toMatchObject({ kind: 'repair', nodeId: 'n1', dryRun: true, bucket: 'carts' });
-  await until(async () => comparisons === 1);
+  await until(async () => exchanges === 1);
   for (const request of [{}, { bucket: 'carts' }, { bucket: 'carts', dryRun: true }]) {
-    const refused = await failureOf((options: CallOptions) => client.startRepair(request, options));
-    expect(refused).toMatchObject({
+    const rejected = await failureOf((options: CallOptions) => client.startRepair(request, options));
+    expect(rejected).toMatchObject({
       code: 9,
       detail: { reason: ErrorReason.ERROR_REASON_OPERATION_RUNNING, safeToRetry: true },
     });
-    expect(refused.details).toContain(`a dry run of the repair of bucket "carts" is running already: ${id}`);
+    expect(rejected.details).toContain(`a dry run of the repair of bucket "carts" is running already: ${id}`);
   }
   await client.cancelOperation({ id });
   await until(
@@ -127,8 +127,8 @@ test('a repair says what it was asked for, and another one is refused with a rea
     [false, ''],
     [true, 'carts'],
   ]);
-  const refused = await failureOf((options: CallOptions) => client.startRepair({ dryRun: true }, options));
-  expect(refused.details).toContain('a repair of all buckets is running already');
+  const rejected = await failureOf((options: CallOptions) => client.startRepair({ dryRun: true }, options));
+  expect(rejected.details).toContain('a repair of all buckets is running already');
 });
 
 interface CallOptions {
@@ -185,7 +185,7 @@ test('keys of a range are deleted as they were read, so what is written meanwhil
 });
 
 test('a whole bucket is deleted only by those who say so', async () => {
-  const refused = await failureOf((options: CallOptions) => client.startDelete({ range: {} }, options));
-  expect(refused).toMatchObject({ code: 3, detail: { field: 'whole_bucket' } });
+  const rejected = await failureOf((options: CallOptions) => client.startDelete({ range: {} }, options));
+  expect(rejected).toMatchObject({ code: 3, detail: { field: 'whole_bucket' } });
   expect(await deleted({ range: {}, wholeBucket: true, dryRun: true })).toMatchObject({ bucket: 'default' });
 });

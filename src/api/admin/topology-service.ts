@@ -97,7 +97,7 @@ export function topologyService(dependencies: TopologyDependencies, limits: KeyL
           token: tokenText(token),
           replicas: placement.preferenceList(partition).map((node) => ({
             nodeId: node,
-            home: placement.isHome(partition, node),
+            home: placement.isReplica(partition, node),
             state: states[viewOf(node).state],
           })),
           topologyEpoch: dependencies.layout().version,
@@ -112,7 +112,7 @@ export function topologyService(dependencies: TopologyDependencies, limits: KeyL
           partitionBits: partitionBits(placement.layout.partitions),
           replication,
           nodes: placement.memberIds.map((id) => ({ id, address: dependencies.addressesOf(id).client })),
-          homes: Array.from(placement.homeIndexes),
+          homes: Array.from(placement.replicaIndexes),
         };
       },
     },

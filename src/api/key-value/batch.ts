@@ -11,7 +11,7 @@ import type {
   Mutation,
 } from '../../gen/kindred/v1/kv.ts';
 import type { WriteOptions } from '../../gen/kindred/v1/types.ts';
-import { type CarriedOperations, oneOf } from './forwarded-operation.ts';
+import { type ForwardedOperations, oneOf } from './forwarded-operation.ts';
 import { fromClient, type OperationTable } from './operation.ts';
 import { requestIdBytes, requestIdOf } from './request-options.ts';
 
@@ -20,7 +20,7 @@ export type MutationName = NonNullable<Mutation['op']>['$case'];
 export async function batchGet(
   { keys, options }: BatchGetRequest,
   call: StreamingCall<BatchGetResponse>,
-  operations: CarriedOperations,
+  operations: ForwardedOperations,
   limits: Pick<LimitConfig, 'batchItemsMax'>,
 ): Promise<void> {
   checkItems(keys.length, limits.batchItemsMax, 'keys');
@@ -39,7 +39,7 @@ export async function batchGet(
 export async function batchWrite(
   request: BatchWriteRequest,
   call: StreamingCall<BatchWriteResponse>,
-  operations: CarriedOperations,
+  operations: ForwardedOperations,
   mutations: OperationTable<MutationName>,
   limits: Pick<LimitConfig, 'batchItemsMax' | 'batchBytesMax'>,
 ): Promise<void> {
@@ -79,10 +79,10 @@ const concurrencyFirst = 16;
  * Runs `item` for every index below `count` and sends each answer as soon as it is there. Waits while the client reads slowly, and
  * starts nothing more once the client is gone.
  */
-function runBatch<Answer>(
-  call: StreamingCall<Answer>,
+function runBatch<Response>(
+  call: StreamingCall<Response>,
   count: number,
-  item: (index: number) => Promise<Answer>,
+  item: (index: number) => Promise<Response>,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     let next = 0;
@@ -98,10 +98,10 @@ function runBatch<Answer>(
       }
       if (running === 0 && !blocked && (next === count || call.cancelled)) resolve();
     };
-    const finished = (answer: Answer): void => {
+    const finished = (response: Response): void => {
       running--;
       if (concurrency < concurrencyMax) concurrency++;
-      const room = call.send(answer);
+      const room = call.send(response);
       if (room !== undefined && !blocked) {
         blocked = true;
         room.then(() => {

@@ -5,13 +5,13 @@ import { requireNoCondition } from '../linearizable/linearizable-options.ts';
 import { deleteLinearizable } from '../linearizable/linearizable-writes.ts';
 import type { ClientOperation } from './operation.ts';
 import { causalityOf, requestIdOf } from './request-options.ts';
-import { writeAnswer } from './write-response.ts';
+import { writeResponse } from './write-response.ts';
 
 export const deletion: ClientOperation<'delete'> = {
   name: 'delete',
   kind: 'write',
   verb: 'delete',
-  async carryOut(request, run) {
+  async execute(request, run) {
     const { node } = run;
     const { options } = request;
     const key = run.key(request.key);
@@ -32,6 +32,6 @@ export const deletion: ClientOperation<'delete'> = {
     } as const;
     const result = await node.coordination.write(run.write(key, intent, options));
     if (result.kind === 'forwarded') return run.forwarded(result);
-    return writeAnswer(result, key.recordKey, node);
+    return writeResponse(result, key.recordKey, node);
   },
 };

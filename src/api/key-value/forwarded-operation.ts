@@ -19,14 +19,14 @@ import {
   type OperationTable,
 } from './operation.ts';
 
-type CarriedOperation = NonNullable<Operation['op']>;
-export type CarriedName = CarriedOperation['$case'];
+type ForwardedOperation = NonNullable<Operation['op']>;
+export type ForwardedName = ForwardedOperation['$case'];
 
-export class CarriedOperations {
-  readonly #operations: OperationTable<CarriedName>;
+export class ForwardedOperations {
+  readonly #operations: OperationTable<ForwardedName>;
   readonly #node: OperationDependencies;
 
-  constructor(operations: OperationTable<CarriedName>, node: OperationDependencies) {
+  constructor(operations: OperationTable<ForwardedName>, node: OperationDependencies) {
     this.#operations = operations;
     this.#node = node;
   }
@@ -42,12 +42,12 @@ export class CarriedOperations {
       return { id, status, result: undefined };
     }
     // The compiler does not see that the operation and the request have the same name.
-    const operation = this.#operations[op.$case] as ClientOperation<CarriedName>;
+    const operation = this.#operations[op.$case] as ClientOperation<ForwardedName>;
     const run = new OperationRun(operation, op.value, how, this.#node);
     try {
       run.checkRights();
       if (run.needsGroups) await run.openGroups();
-      const value = await operation.carryOut(op.value, run);
+      const value = await operation.execute(op.value, run);
       run.answered(value);
       return { id, status: undefined, result: { $case: op.$case, value } as OperationResult['result'] };
     } catch (error) {
@@ -62,7 +62,7 @@ export class CarriedOperations {
   }
 
   /** The status of an operation that is refused before it begins. It is counted under the RPC that carried the operation. */
-  refuseOperation(method: string, op: Operation['op'], isRetry: boolean, failure: Failure): ItemStatus {
+  rejectOperation(method: string, op: Operation['op'], isRetry: boolean, failure: Failure): ItemStatus {
     const isWrite = op !== undefined && !this.isRead(op);
     const kind = isWrite ? 'write' : 'read';
     return this.refuse(method, { kind, hasRequestId: isWrite && hasRequestId(op.value), isRetry }, failure);

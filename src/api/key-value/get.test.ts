@@ -137,9 +137,9 @@ test('every answer has a context, and it covers what is not shown', () => {
   const tokens = contextTokens('c');
   const view = { recordKey, nowMicros: now, onConflict: 'pick-latest', omitData: false } as const;
   const held = record(version(1, 'live'), version(2, 'live'), version(3, 'deleted'));
-  const answer = getResponseOf(held, undefined, view, tokens);
-  expect(answer.versions).toHaveLength(1);
-  expect(tokens.decode(answer.context, recordKey, 'context')?.clock).toEqual(held.clock);
+  const response = getResponseOf(held, undefined, view, tokens);
+  expect(response.versions).toHaveLength(1);
+  expect(tokens.decode(response.context, recordKey, 'context')?.clock).toEqual(held.clock);
   const absent = getResponseOf(undefined, undefined, view, tokens);
   expect(tokens.decode(absent.context, recordKey, 'context')?.clock).toEqual([]);
 });

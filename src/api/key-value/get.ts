@@ -13,7 +13,7 @@ export const get: ClientOperation<'get'> = {
   name: 'get',
   kind: 'read',
   verb: 'read',
-  async carryOut({ key, options }, run) {
+  async execute({ key, options }, run) {
     const { env, coordination, tokens, metrics } = run.node;
     const named = run.key(key);
     if (named.bucket.conflictPolicy === 'linearizable') return await getLinearizable(named, options, run);
@@ -25,25 +25,25 @@ export const get: ClientOperation<'get'> = {
       omitData: options?.omitData ?? false,
     };
     const result = await coordination.read(read);
-    const answer = answerOf(result, view, tokens);
-    metrics.siblingsPerRead.observe(answer.versions.length);
-    return answer;
+    const response = responseOf(result, view, tokens);
+    metrics.siblingsPerRead.observe(response.versions.length);
+    return response;
   },
 };
 
 let lastResult: ReadResult | undefined;
 let lastView: ReadView | undefined;
-let lastAnswer: GetResponse | undefined;
+let lastResponse: GetResponse | undefined;
 
 /** Remembers the last answer: reads of a hot key share one result, and are answered one after the other. */
-function answerOf(result: ReadResult, view: ReadView, tokens: ContextTokens): GetResponse {
+function responseOf(result: ReadResult, view: ReadView, tokens: ContextTokens): GetResponse {
   const isKnown =
     result === lastResult && view.onConflict === lastView?.onConflict && view.omitData === lastView.omitData;
-  if (isKnown && lastAnswer !== undefined) return lastAnswer;
-  lastAnswer = getResponseOf(result.record, readReportMessage(result.report), view, tokens);
+  if (isKnown && lastResponse !== undefined) return lastResponse;
+  lastResponse = getResponseOf(result.record, readReportMessage(result.report), view, tokens);
   lastResult = result;
   lastView = view;
-  return lastAnswer;
+  return lastResponse;
 }
 
 export function conflictModeOf(wire: WireConflictMode): ConflictMode {

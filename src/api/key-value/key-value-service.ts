@@ -8,13 +8,13 @@ import type { LimitConfig } from '../../config/config.ts';
 import { KeyValueServiceDefinition, Operation, OperationResult } from '../../gen/kindred/v1/kv.ts';
 import type { PassedOn } from '../../linearizable/key-operation.ts';
 import { batchGet, batchWrite, type MutationName } from './batch.ts';
-import { type CarriedName, CarriedOperations } from './forwarded-operation.ts';
+import { type ForwardedName, ForwardedOperations } from './forwarded-operation.ts';
 import { deletion } from './delete.ts';
 import type { ScanDependencies } from '../scan/scan-stream.ts';
 import { get } from './get.ts';
 import {
   type ClientOperation,
-  carryOut,
+  execute,
   fromClient,
   type OperationDependencies,
   type OperationName,
@@ -33,7 +33,7 @@ import { getWriteOutcome } from './write-outcome.ts';
 /** What a batch may write: the fields of `Mutation`. */
 const mutations: OperationTable<MutationName> = { put, delete: deletion, update };
 /** What a pipeline may carry, and what one node passes on to another: the fields of `Operation`. */
-const carried: OperationTable<CarriedName> = { get, ...mutations, touch };
+const carried: OperationTable<ForwardedName> = { get, ...mutations, touch };
 /** All operations. Each of them has a call of its own. */
 const operations: OperationTable<OperationName> = { ...carried, getWriteOutcome };
 
@@ -53,7 +53,7 @@ export interface KeyValueDependencies extends Omit<OperationDependencies, 'limit
 export interface KeyValueService {
   readonly service: Service;
   /** Operations that other services of this node need. */
-  readonly operations: Pick<CarriedOperations, 'execute'>;
+  readonly operations: Pick<ForwardedOperations, 'execute'>;
   /** What operations need from the node, for services that carry out operations of their own. */
   readonly node: OperationDependencies;
   /**
@@ -76,19 +76,19 @@ export function keyValueService(
   const { env, admission } = dependencies;
   const { limits, pipelineOperationsMax } = options;
   const node: OperationDependencies = { ...dependencies, limits };
-  const carriedOperations = new CarriedOperations(carried, node);
+  const forwardedOperations = new ForwardedOperations(carried, node);
   const writes = Object.values(operations).filter(({ kind }) => kind === 'write');
   return {
-    operations: carriedOperations,
+    operations: forwardedOperations,
     node,
     service: service(
       KeyValueServiceDefinition,
       {
         ...unaryHandlers(node),
-        batchGet: (request, call) => batchGet(request, call, carriedOperations, limits),
-        batchWrite: (request, call) => batchWrite(request, call, carriedOperations, mutations, limits),
+        batchGet: (request, call) => batchGet(request, call, forwardedOperations, limits),
+        batchWrite: (request, call) => batchWrite(request, call, forwardedOperations, mutations, limits),
         pipeline(call) {
-          const pipeline = new Pipeline({ env, operations: carriedOperations, admission }, call, {
+          const pipeline = new Pipeline({ env, operations: forwardedOperations, admission }, call, {
             ...options,
             operationsMax: pipelineOperationsMax,
           });
@@ -108,7 +108,7 @@ export function keyValueService(
       },
     ),
     async executeOperation(bytes, timeoutMs, placedBy, leads) {
-      const result = await carriedOperations.execute(Operation.decode(bytes), {
+      const result = await forwardedOperations.execute(Operation.decode(bytes), {
         caller: { kind: 'node', placedBy, leads },
         // The other node waits for `timeoutMs`, and the result must arrive before that.
         deadlineMs: env.clock.monotonicMs() + timeoutMs * 0.95,
@@ -133,7 +133,7 @@ function unaryHandlers(node: OperationDependencies): UnaryHandlers {
   const handlers = all.map((operation) => [
     operation.name,
     (request: RequestOf<OperationName>, call: Call) =>
-      carryOut(operation, request, fromClient(call, ''), node),
+      execute(operation, request, fromClient(call, ''), node),
   ]);
   return Object.fromEntries(handlers) as UnaryHandlers;
 }

@@ -27,15 +27,15 @@ export function mergedVersion(state: TypedState, omitData: boolean): Version {
 }
 
 /** Larger values are left out of the answer to an update. */
-const answeredBytesMax = 64 * 1024;
+const responseBytesMax = 64 * 1024;
 
 /** `undefined`: the value is too large. If an update has removed all of it, the value is empty. */
-export function answeredValue(state: TypedState | undefined, nowMicros: number): UpdateResponse['value'] {
+export function responseValue(state: TypedState | undefined, nowMicros: number): UpdateResponse['value'] {
   if (state === undefined || !isLiveState(state, nowMicros)) return MergedValue.fromPartial({});
   const value = mergedValueOf(state);
   // Nearly always the estimate is enough, and nothing has to be encoded.
-  const isSmall = weightOfValue(value) < answeredBytesMax / 4;
-  return isSmall || encodeMessage(MergedValue, value).length <= answeredBytesMax ? value : undefined;
+  const isSmall = weightOfValue(value) < responseBytesMax / 4;
+  return isSmall || encodeMessage(MergedValue, value).length <= responseBytesMax ? value : undefined;
 }
 
 /** About how many bytes a value has on the wire. */

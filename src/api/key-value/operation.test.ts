@@ -15,7 +15,7 @@ import { OperationError } from '../../core/coordinator/failure.ts';
 import { nodeId } from '../../core/identity.ts';
 import { Operation, OperationResult, PutRequest } from '../../gen/kindred/v1/kv.ts';
 import { BlindWrite, ConsistencyLevel, Key } from '../../gen/kindred/v1/types.ts';
-import { type Circumstances, carryOut } from './operation.ts';
+import { type Circumstances, execute } from './operation.ts';
 import { put } from './put.ts';
 
 const how: Circumstances = {
@@ -84,8 +84,8 @@ test('the audit log names the group of a key', async () => {
   const told: AuditEvent[] = [];
   const audit = { writes: true, tell: (event: AuditEvent) => told.push(event) };
   const grouped = { bucket: '', group: Buffer.from('visits/ann'), groupKey: Buffer.from('monday') };
-  await carryOut(put, putOf(grouped), how, { ...port.keyValue.node, audit });
-  await carryOut(put, putOf({ key: key.key, group: Buffer.alloc(0) }), how, { ...port.keyValue.node, audit });
+  await execute(put, putOf(grouped), how, { ...port.keyValue.node, audit });
+  await execute(put, putOf({ key: key.key, group: Buffer.alloc(0) }), how, { ...port.keyValue.node, audit });
   expect(told).toMatchObject([
     { group: 'visits/ann', key: 'monday' },
     { key: Buffer.from(key.key).toString() },
@@ -98,15 +98,15 @@ test('only a key with a group that is accepted makes the cluster store groups', 
   const openGroups = async (): Promise<void> => void opened++;
   const node = { ...port.keyValue.node, openGroups };
   const group = Buffer.from('g');
-  await carryOut(put, putOf({ key: key.key, group: Buffer.alloc(0) }), how, node);
-  for (const refused of [
+  await execute(put, putOf({ key: key.key, group: Buffer.alloc(0) }), how, node);
+  for (const rejected of [
     { group },
     { group, groupKey: Buffer.from('k'), key: key.key },
     { bucket: 'nobody', group, groupKey: Buffer.from('k') },
   ])
-    await expect(carryOut(put, putOf(refused), how, node)).rejects.toThrow();
+    await expect(execute(put, putOf(rejected), how, node)).rejects.toThrow();
   expect(opened).toBe(0);
-  await carryOut(put, putOf({ group, groupKey: Buffer.from('k') }), how, node);
+  await execute(put, putOf({ group, groupKey: Buffer.from('k') }), how, node);
   expect(opened).toBe(1);
 });
 

@@ -2,7 +2,7 @@
  * What an operation is, and how one request for it is carried out.
  *
  * Each operation has a file of its own with its limits, checks and answer (`get.ts`, `put.ts`), and a line in the table of
- * `key-value-service.ts`. A request can arrive as a call of its own (`carryOut`), in a batch or a pipeline, or from another node
+ * `key-value-service.ts`. A request can arrive as a call of its own (`execute`), in a batch or a pipeline, or from another node
  * (`forwarded-operation.ts`). In each case an `OperationRun` checks what all operations have in common, and counts the result.
  */
 
@@ -53,7 +53,7 @@ export type OperationName = {
   [Name in keyof Methods]: Methods[Name]['responseStream'] extends true ? never : Name;
 }[keyof Methods];
 export type RequestOf<Name extends OperationName> = ReturnType<Methods[Name]['requestType']['decode']>;
-export type AnswerOf<Name extends OperationName> = ReturnType<Methods[Name]['responseType']['decode']>;
+export type ResponseOf<Name extends OperationName> = ReturnType<Methods[Name]['responseType']['decode']>;
 
 /** What the file of an operation exports. */
 export interface ClientOperation<Name extends OperationName> {
@@ -66,7 +66,7 @@ export interface ClientOperation<Name extends OperationName> {
    * Checks the request, has the coordinator carry it out, and makes the answer. Rejects with errors that `run.failed`
    * understands.
    */
-  carryOut(request: RequestOf<Name>, run: OperationRun<Name>): Promise<AnswerOf<Name>>;
+  execute(request: RequestOf<Name>, run: OperationRun<Name>): Promise<ResponseOf<Name>>;
 }
 
 /** Operations by name. The compiler refuses a table that lacks one of `Names`. */
@@ -145,19 +145,19 @@ export interface OperationDependencies {
 }
 
 /** Carries out the request of a call. Rejects with StatusError only. */
-export async function carryOut<Name extends OperationName>(
+export async function execute<Name extends OperationName>(
   operation: ClientOperation<Name>,
   request: RequestOf<Name>,
   how: Circumstances,
   node: OperationDependencies,
-): Promise<AnswerOf<Name>> {
+): Promise<ResponseOf<Name>> {
   const run = new OperationRun(operation, request, how, node);
   try {
     run.checkRights();
     if (run.needsGroups) await run.openGroups();
-    const answer = await operation.carryOut(request, run);
-    run.answered(answer);
-    return answer;
+    const response = await operation.execute(request, run);
+    run.answered(response);
+    return response;
   } catch (error) {
     throw new StatusError(run.failed(error));
   }
@@ -191,8 +191,8 @@ export class OperationRun<Name extends OperationName> {
    * every other refusal reveals something about the cluster. For operations from another node, that node has checked it.
    */
   checkRights(): void {
-    const refusal = this.#rights?.refusal(this.#operation.verb, keyTarget(this.#request.key));
-    const wait = refusal ?? this.#rights?.begin(this.#bucketName);
+    const rejection = this.#rights?.refusal(this.#operation.verb, keyTarget(this.#request.key));
+    const wait = rejection ?? this.#rights?.begin(this.#bucketName);
     if (wait !== undefined) throw new OperationError(wait);
   }
 
@@ -222,8 +222,8 @@ export class OperationRun<Name extends OperationName> {
 
   /** Throws OperationError if `mayRead` is false. For writes whose answer reveals something of the value. */
   requireRead(): void {
-    const refusal = this.#rights?.refusal('read', keyTarget(this.#request.key));
-    if (refusal !== undefined) throw new OperationError(refusal);
+    const rejection = this.#rights?.refusal('read', keyTarget(this.#request.key));
+    if (rejection !== undefined) throw new OperationError(rejection);
   }
 
   /** `undefined`: the caller may do everything. */
@@ -321,20 +321,20 @@ export class OperationRun<Name extends OperationName> {
   }
 
   /** The answer of the node that the request was passed on to. Throws StatusError when the request failed there. */
-  forwarded({ result }: Extract<WriteResult, { readonly kind: 'forwarded' }>): AnswerOf<Name> {
-    const { status, result: answer } = OperationResult.decode(result);
+  forwarded({ result }: Extract<WriteResult, { readonly kind: 'forwarded' }>): ResponseOf<Name> {
+    const { status, result: response } = OperationResult.decode(result);
     if (status !== undefined && status.code !== 0) throw new StatusError(status);
     const { name } = this.#operation;
-    if (answer?.$case !== name) {
-      throw new Error(`a forwarded ${name} was answered with ${answer?.$case ?? 'nothing'}`);
+    if (response?.$case !== name) {
+      throw new Error(`a forwarded ${name} was answered with ${response?.$case ?? 'nothing'}`);
     }
-    return answer.value as AnswerOf<Name>;
+    return response.value as ResponseOf<Name>;
   }
 
   /** Counts an answer. */
-  answered(answer: AnswerOf<Name>): void {
+  answered(response: ResponseOf<Name>): void {
     const rights = this.#rights;
-    if (rights?.isCounted === true) rights.moved(this.#bucketName, movedBytes(this.#request, answer));
+    if (rights?.isCounted === true) rights.moved(this.#bucketName, movedBytes(this.#request, response));
     this.#ended('OK', '');
   }
 

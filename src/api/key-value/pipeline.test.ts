@@ -94,20 +94,20 @@ function collect(feed: AsyncIterable<Request>, signal?: AbortSignal) {
 
 test('every operation is answered once, by id, and the stream ends after the last', async () => {
   const feed = new Feed();
-  const answers = collect(feed);
+  const responses = collect(feed);
   for (let batch = 0; batch < 10; batch++) {
     feed.push({ operations: Array.from({ length: 100 }, (_, i) => put(batch * 100 + i)) });
   }
   feed.push({ operations: [get(1000, 'k7'), { ...put(1001), op: undefined }] });
   feed.end();
-  await answers.done;
-  expect(answers.results).toHaveLength(1002);
-  expect(new Set(answers.results.map(({ id }) => id)).size).toBe(1002);
-  const byId = new Map(answers.results.map((result) => [result.id, result]));
+  await responses.done;
+  expect(responses.results).toHaveLength(1002);
+  expect(new Set(responses.results.map(({ id }) => id)).size).toBe(1002);
+  const byId = new Map(responses.results.map((result) => [result.id, result]));
   expect(byId.get(7)?.result?.$case).toBe('put');
   expect(byId.get(1000)?.result).toMatchObject({ $case: 'get', value: { state: 1 } });
   expect(byId.get(1001)?.status).toMatchObject({ code: 3, detail: { field: 'op' } });
-  expect(answers.messages).toBeLessThan(200);
+  expect(responses.messages).toBeLessThan(200);
   expect(port.server.requestsInFlight).toBe(0);
 });
 
@@ -118,20 +118,20 @@ test('results come in any order: a slow operation holds nobody up', async () => 
       ? new Promise<void>((resolve) => (release = resolve))
       : undefined;
   const feed = new Feed();
-  const answers = collect(feed);
+  const responses = collect(feed);
   feed.push({ operations: [put(1, 'slow'), put(2, 'fast')] });
-  await expect.poll(() => answers.results.map(({ id }) => id)).toEqual([2]);
+  await expect.poll(() => responses.results.map(({ id }) => id)).toEqual([2]);
   release();
   feed.end();
-  await answers.done;
-  expect(answers.results.map(({ id }) => id)).toEqual([2, 1]);
+  await responses.done;
+  expect(responses.results.map(({ id }) => id)).toEqual([2, 1]);
 });
 
 test('no more operations run than the bound, and reading stops beyond it', async () => {
   const waiting: (() => void)[] = [];
   port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
   const feed = new Feed();
-  const answers = collect(feed);
+  const responses = collect(feed);
   for (let i = 0; i < 400; i++)
     feed.push({ operations: Array.from({ length: 50 }, (_, n) => put(i * 50 + n)) });
   feed.end();
@@ -143,12 +143,12 @@ test('no more operations run than the bound, and reading stops beyond it', async
       () => {
         most = Math.max(most, waiting.length);
         for (const resume of waiting.splice(0)) resume();
-        return answers.results.length;
+        return responses.results.length;
       },
       { interval: 5 },
     )
     .toBe(20_000);
-  await answers.done;
+  await responses.done;
   expect(most).toBe(100);
 });
 
@@ -156,47 +156,47 @@ test('a full node holds pipelines back and refuses nobody on them', async () => 
   const waiting: (() => void)[] = [];
   port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
   const feeds = [new Feed(), new Feed(), new Feed()];
-  const answers = feeds.map((feed) => collect(feed));
+  const responses = feeds.map((feed) => collect(feed));
   for (const feed of feeds) {
     feed.push({ operations: Array.from({ length: 100 }, (_, i) => put(i)) });
     feed.end();
   }
   await expect.poll(() => waiting.length).toBe(150);
-  const refused = await failureOf((options) =>
+  const rejected = await failureOf((options) =>
     clients.keyValue.get({ key: { key: Buffer.from('k') } }, options),
   );
-  expect(refused).toMatchObject({ code: 8, detail: { reason: 13, safeToRetry: true } });
-  expect(Number(refused.pushback)).toBeGreaterThan(0);
+  expect(rejected).toMatchObject({ code: 8, detail: { reason: 13, safeToRetry: true } });
+  expect(Number(rejected.pushback)).toBeGreaterThan(0);
   await expect
     .poll(() => {
       for (const resume of waiting.splice(0)) resume();
-      return answers.reduce((sum, each) => sum + each.results.length, 0);
+      return responses.reduce((sum, each) => sum + each.results.length, 0);
     })
     .toBe(300);
-  await Promise.all(answers.map(({ done }) => done));
-  expect(answers.flatMap(({ results }) => results).filter(({ status }) => status !== undefined)).toEqual([]);
+  await Promise.all(responses.map(({ done }) => done));
+  expect(responses.flatMap(({ results }) => results).filter(({ status }) => status !== undefined)).toEqual([]);
 });
 
 test('an id in flight cannot be used again; afterwards it can', async () => {
   let release: () => void = () => {};
   port.coordination.before = () => new Promise<void>((resolve) => (release = resolve));
   const feed = new Feed();
-  const answers = collect(feed);
+  const responses = collect(feed);
   feed.push({ operations: [put(5)] });
   await expect.poll(() => port.coordination.writes).toBe(1);
   feed.push({ operations: [put(5, 'other')] });
-  await expect.poll(() => answers.results.length).toBe(1);
-  expect(answers.results[0]).toMatchObject({
+  await expect.poll(() => responses.results.length).toBe(1);
+  expect(responses.results[0]).toMatchObject({
     id: 5,
     status: { code: 3, detail: { field: 'id', writeOutcome: 1 } },
   });
   port.coordination.before = () => {};
   release();
-  await expect.poll(() => answers.results.length).toBe(2);
+  await expect.poll(() => responses.results.length).toBe(2);
   feed.push({ operations: [put(5, 'third')] });
   feed.end();
-  await answers.done;
-  expect(answers.results[2]?.status).toBeUndefined();
+  await responses.done;
+  expect(responses.results[2]?.status).toBeUndefined();
 });
 
 test('an operation has its own time-out', async () => {
@@ -205,7 +205,7 @@ test('an operation has its own time-out', async () => {
     deadlines.push(operation.deadlineMs - performance.now());
   };
   const feed = new Feed();
-  const answers = collect(feed);
+  const responses = collect(feed);
   feed.push({
     operations: [
       { ...put(1), timeout: { seconds: 1, nanos: 0 } },
@@ -215,13 +215,13 @@ test('an operation has its own time-out', async () => {
     ],
   });
   feed.end();
-  await answers.done;
+  await responses.done;
   // Each less 5 % for the way back, and a little for the way here.
   for (const [i, asked] of [1000, 10_000, 5000].entries()) {
     expect(deadlines[i]).toBeGreaterThan(asked * 0.85);
     expect(deadlines[i]).toBeLessThanOrEqual(asked * 0.95);
   }
-  expect(answers.results.find(({ id }) => id === 3)?.status).toMatchObject({
+  expect(responses.results.find(({ id }) => id === 3)?.status).toMatchObject({
     code: 3,
     detail: { field: 'timeout' },
   });
@@ -232,11 +232,11 @@ test('a client that leaves stops what was not begun', async () => {
   port.coordination.before = () => new Promise<void>((resolve) => waiting.push(resolve));
   const abort = new AbortController();
   const feed = new Feed();
-  const answers = collect(feed, abort.signal);
+  const responses = collect(feed, abort.signal);
   feed.push({ operations: Array.from({ length: 300 }, (_, i) => put(i)) });
   await expect.poll(() => waiting.length).toBe(100);
   abort.abort();
-  await expect(answers.done).rejects.toThrow();
+  await expect(responses.done).rejects.toThrow();
   // The reset travels on the same connection, before this call: once that is answered, the server knows.
   await clients.buckets.getBucket({});
   await expect
@@ -314,11 +314,11 @@ test('too many operations in one message end the stream', async () => {
   });
   expect(failure).toMatchObject({ code: 3, detail: { reason: 10, field: 'operations' } });
   const exactly = new Feed();
-  const answers = collect(exactly);
+  const responses = collect(exactly);
   exactly.push({ operations: Array.from({ length: 1000 }, (_, i) => put(i)) });
   exactly.end();
-  await answers.done;
-  expect(answers.results).toHaveLength(1000);
+  await responses.done;
+  expect(responses.results).toHaveLength(1000);
 });
 
 test('a stream that goes wrong while a write is under way does not say that nothing was applied', async () => {

@@ -16,7 +16,7 @@ import { RenewedSet } from '../../core/renewed-map.ts';
 import type { Env } from '../../env/env.ts';
 import type { Operation, OperationResult, PipelineRequest, PipelineResponse } from '../../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
-import type { CarriedOperations } from './forwarded-operation.ts';
+import type { ForwardedOperations } from './forwarded-operation.ts';
 import { weightOfValue } from './merged-value.ts';
 import { type Circumstances, fromClient } from './operation.ts';
 
@@ -28,7 +28,7 @@ export interface PipelineOptions extends DeadlineOptions {
 
 export interface PipelineDependencies {
   readonly env: Env;
-  readonly operations: CarriedOperations;
+  readonly operations: ForwardedOperations;
   readonly admission: Admission;
 }
 
@@ -81,12 +81,12 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     const { operations } = request;
     if (operations.length === 0) return;
     if (operations.length > messageOperationsMax) {
-      this.#refuse(tooLarge('operations', operations.length, messageOperationsMax, 'items'));
+      this.#reject(tooLarge('operations', operations.length, messageOperationsMax, 'items'));
       return;
     }
     const { batchBytesMax } = this.#options.limits;
     if (bytes > batchBytesMax) {
-      this.#refuse(tooLarge('operations', bytes, batchBytesMax));
+      this.#reject(tooLarge('operations', bytes, batchBytesMax));
       return;
     }
     // This message was already sent when reading stopped, so it joins what is left of the last one.
@@ -127,7 +127,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       const operation = this.#waiting[this.#nextWaiting] as Operation;
       const isRead = this.#deps.operations.isRead(operation.op);
       if (isRead && !this.#shutdown && !this.#mayRead()) break;
-      const bytes = this.#waitingBytes + (isRead ? this.#deps.admission.expectedAnswerBytes : 0);
+      const bytes = this.#waitingBytes + (isRead ? this.#deps.admission.expectedResponseBytes : 0);
       if (!this.#shutdown && !this.#deps.admission.enter(bytes)) {
         this.#awaitRoom();
         break;
@@ -147,7 +147,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     if (inFlight >= this.#options.operationsMax) return false;
     // Safe, because each operation in flight calls `#advance` when it is done.
     if (inFlight > 0 && this.#deps.env.rarePath('pipeline-of-one')) return false;
-    const coming = this.#runningReads * this.#deps.admission.expectedAnswerBytes;
+    const coming = this.#runningReads * this.#deps.admission.expectedResponseBytes;
     // One read is always allowed, however large its answer may be.
     return this.#unsentBytes + (this.#running > 1 ? coming : 0) < unsentBytesMax;
   }
@@ -176,13 +176,13 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     const { operations, admission } = this.#deps;
     const { id } = operation;
     if (this.#shutdown) {
-      this.#push(this.#refused(operation, { kind: 'draining' }));
+      this.#push(this.#rejected(operation, { kind: 'draining' }));
       return;
     }
     if (this.#ids.has(id)) {
       admission.leave(bytes);
       const problem = `${id} is in flight on this stream already: take another`;
-      this.#push(this.#refused(operation, invalid('id', problem).failure));
+      this.#push(this.#rejected(operation, invalid('id', problem).failure));
       return;
     }
     let how: Circumstances;
@@ -190,7 +190,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       how = this.#circumstances(operation);
     } catch (error) {
       admission.leave(bytes);
-      this.#push(this.#refused(operation, failureOf(error)));
+      this.#push(this.#rejected(operation, failureOf(error)));
       return;
     }
     this.#ids.add(id);
@@ -265,7 +265,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       this.#call.end();
     } else if (this.#shutdown) {
       this.#ended = true;
-      this.#call.fail(this.#refusalOfStream({ kind: 'draining' }, false));
+      this.#call.fail(this.#rejectionOfStream({ kind: 'draining' }, false));
     }
   }
 
@@ -277,20 +277,20 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
   }
 
   /** Ends the stream because of a message that breaks a limit. Operations in flight go on, but nobody hears their results. */
-  #refuse(error: unknown): void {
+  #reject(error: unknown): void {
     this.#ended = true;
     const endsOthers = this.#running > 0 || this.#results.length > 0;
     this.#dropResults();
-    this.#call.fail(this.#refusalOfStream(failureOf(error), endsOthers));
+    this.#call.fail(this.#rejectionOfStream(failureOf(error), endsOthers));
   }
 
-  #refused({ id, op }: Operation, failure: Failure): OperationResult {
+  #rejected({ id, op }: Operation, failure: Failure): OperationResult {
     const { operations } = this.#deps;
-    const status = operations.refuseOperation('Pipeline', op, this.#call.isRetry, failure);
+    const status = operations.rejectOperation('Pipeline', op, this.#call.isRetry, failure);
     return { id, status, result: undefined };
   }
 
-  #refusalOfStream(failure: Failure, endsOthers: boolean): ItemStatus {
+  #rejectionOfStream(failure: Failure, endsOthers: boolean): ItemStatus {
     const { isRetry } = this.#call;
     const attempt = { kind: 'write', hasRequestId: false, isRetry, endsOthers } as const;
     return this.#deps.operations.refuse('Pipeline', attempt, failure);

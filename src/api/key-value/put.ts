@@ -6,13 +6,13 @@ import { putLinearizable } from '../linearizable/linearizable-writes.ts';
 import type { ClientOperation } from './operation.ts';
 import { causalityOf, expiryOf, requestIdOf } from './request-options.ts';
 import { checkValue, encodeValue } from './stored-value.ts';
-import { writeAnswer } from './write-response.ts';
+import { writeResponse } from './write-response.ts';
 
 export const put: ClientOperation<'put'> = {
   name: 'put',
   kind: 'write',
   verb: 'write',
-  async carryOut(request, run) {
+  async execute(request, run) {
     const { node } = run;
     const { value, options } = request;
     const key = run.key(request.key);
@@ -30,6 +30,6 @@ export const put: ClientOperation<'put'> = {
     const result = await node.coordination.write(run.write(key, intent, options));
     if (result.kind === 'forwarded') return run.forwarded(result);
     node.metrics.valueBytes.observe(value.data.length);
-    return writeAnswer(result, recordKey, node);
+    return writeResponse(result, recordKey, node);
   },
 };

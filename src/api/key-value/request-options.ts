@@ -11,7 +11,7 @@ import type { Causality, Expiry } from '../../core/causality/coordinated-write.t
 import type { CausalContext } from '../../core/causality/record.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import {
-  answersNeeded,
+  responsesNeeded,
   type ConsistencyLevel,
   type Strength,
 } from '../../core/coordinator/consistency-level.ts';
@@ -106,7 +106,7 @@ export function strengthOf(wire: WireStrength, bucket: Bucket, operation: 'read'
     const level = wire === undefined ? undefined : levelOf(wire.value, field);
     strength = strengthOfLevel[level ?? (operation === 'read' ? bucket.readLevel : bucket.writeLevel)];
   }
-  const requirement = answersNeeded(strength, bucket.replication, operation);
+  const requirement = responsesNeeded(strength, bucket.replication, operation);
   if (requirement.kind === 'invalid') throw invalid(field, requirement.problem);
   return strength;
 }
@@ -126,26 +126,26 @@ export function fallbackOf(
   if (wire.length > fallbackLevelsMax) {
     throw invalid(field, `has ${wire.length} levels; the limit is ${fallbackLevelsMax}`);
   }
-  let before = answersOf(strength, bucket, field);
+  let before = responsesOf(strength, bucket, field);
   return wire.map((value, index) => {
     const level = levelOf(value, field);
     if (level === undefined) throw invalid(field, `[${index}] is UNSPECIFIED: name a level`);
-    const answers = answersOf(strengthOfLevel[level], bucket, field);
-    if (answers > before) {
+    const responses = responsesOf(strengthOfLevel[level], bucket, field);
+    if (responses > before) {
       throw invalid(
         field,
-        `[${index}] needs ${answers} replicas, more than the ${before} of the level before it: list weaker levels only`,
+        `[${index}] needs ${responses} replicas, more than the ${before} of the level before it: list weaker levels only`,
       );
     }
-    before = answers;
+    before = responses;
     return level;
   });
 }
 
-function answersOf(strength: Strength, bucket: Bucket, field: string): number {
-  const requirement = answersNeeded(strength, bucket.replication, 'read');
+function responsesOf(strength: Strength, bucket: Bucket, field: string): number {
+  const requirement = responsesNeeded(strength, bucket.replication, 'read');
   if (requirement.kind === 'invalid') throw invalid(field, requirement.problem);
-  return requirement.answers;
+  return requirement.responses;
 }
 
 // ---- how a write is stored -----------------------------------------------------------------

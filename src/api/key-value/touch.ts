@@ -10,7 +10,7 @@ import type { ReadOperation, WriteOperation, WriteResult } from '../../coordinat
 import type { ClientIntent, UpdateIntent } from '../../core/causality/coordinated-update.ts';
 import type { WriteIntent } from '../../core/causality/coordinated-write.ts';
 import { type CausalContext, contextAfterWrite, contextOf, emptyContext } from '../../core/causality/record.ts';
-import { answersNeeded, quorumOf, type Strength } from '../../core/coordinator/consistency-level.ts';
+import { responsesNeeded, quorumOf, type Strength } from '../../core/coordinator/consistency-level.ts';
 import { invalid, OperationError } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { TouchResponse } from '../../gen/kindred/v1/kv.ts';
@@ -48,7 +48,7 @@ export const touch: ClientOperation<'touch'> = {
   name: 'touch',
   kind: 'write',
   verb: 'write',
-  async carryOut(request, run) {
+  async execute(request, run) {
     const { node } = run;
     const { coordination, tokens, env } = node;
     const { options } = request;
@@ -155,7 +155,7 @@ async function replayedTouch(
 /** A touch writes the value that it has read, so it reads from a quorum at least. */
 function readStrength(write: Strength, bucket: Bucket): Strength {
   const n = bucket.replication;
-  const needed = answersNeeded(write, n, 'write');
-  const answers = needed.kind === 'required' ? needed.answers : 0;
-  return { kind: 'replicas', count: Math.max(answers, quorumOf(n)) };
+  const needed = responsesNeeded(write, n, 'write');
+  const responses = needed.kind === 'required' ? needed.responses : 0;
+  return { kind: 'replicas', count: Math.max(responses, quorumOf(n)) };
 }

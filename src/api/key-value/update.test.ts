@@ -104,9 +104,9 @@ test('updates travel in batches and pipelines', async () => {
   const { keyValue } = clients;
   const op = { $case: 'update' as const, value: { key, changes: [count('1')] } };
   const mutations = [{ op }, { op }];
-  const answers = [];
-  for await (const answer of keyValue.batchWrite({ mutations })) answers.push(answer.result?.$case);
-  expect(answers).toEqual(['update', 'update']);
+  const responses = [];
+  for await (const response of keyValue.batchWrite({ mutations })) responses.push(response.result?.$case);
+  expect(responses).toEqual(['update', 'update']);
   async function* operations(): AsyncIterable<object> {
     yield { operations: [{ id: 1, op }] };
   }

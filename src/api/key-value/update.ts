@@ -5,7 +5,7 @@ import type { UpdateIntent } from '../../core/causality/coordinated-update.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { type Change, Operation, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
 import { updateLinearizable } from '../linearizable/linearizable-update.ts';
-import { answeredValue } from './merged-value.ts';
+import { responseValue } from './merged-value.ts';
 import type { ClientOperation } from './operation.ts';
 import { expiryOf, requestIdOf } from './request-options.ts';
 import { changesOf, linearizableChangesOf } from './update-changes.ts';
@@ -18,7 +18,7 @@ export const update: ClientOperation<'update'> = {
   name: 'update',
   kind: 'write',
   verb: 'write',
-  async carryOut(request, run) {
+  async execute(request, run) {
     const { node } = run;
     const { options } = request;
     const key = run.key(request.key);
@@ -30,8 +30,8 @@ export const update: ClientOperation<'update'> = {
     if (bucket.conflictPolicy === 'linearizable') {
       const changes = linearizableChangesOf(request.changes, bucket, node.limits);
       const asked = { changes, ttl, fingerprint: fingerprintOf(request) };
-      const answer = await updateLinearizable(request, asked, key, run);
-      return run.mayRead ? answer : { ...answer, value: undefined };
+      const response = await updateLinearizable(request, asked, key, run);
+      return run.mayRead ? response : { ...response, value: undefined };
     }
     const intent: UpdateIntent = {
       changes: changesOf(request.changes, bucket, node.limits),
@@ -53,12 +53,12 @@ export const update: ClientOperation<'update'> = {
           : write.encodeForwarded(),
     });
     if (result.kind === 'forwarded') {
-      const answer = run.forwarded(result);
-      return run.mayRead ? answer : { ...answer, value: undefined };
+      const response = run.forwarded(result);
+      return run.mayRead ? response : { ...response, value: undefined };
     }
     if (result.report.replayed) node.metrics.replayedWrites.add();
     return {
-      value: run.mayRead ? answeredValue(result.state, beforeAnyExpiry) : undefined,
+      value: run.mayRead ? responseValue(result.state, beforeAnyExpiry) : undefined,
       context: node.tokens.encode(result.context, recordKey),
       report: writeReportMessage(result.report),
       dot: result.dot,

@@ -20,7 +20,7 @@ export const getWriteOutcome: ClientOperation<'getWriteOutcome'> = {
   kind: 'read',
   // A client that may write is not always allowed to read.
   verb: 'any',
-  async carryOut(request, run) {
+  async execute(request, run) {
     const { coordination, tokens } = run.node;
     const requestId = requestIdOf(request.requestId, 'request_id');
     if (requestId === undefined) {

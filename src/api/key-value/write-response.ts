@@ -8,7 +8,7 @@ import { achievedMessage } from './request-options.ts';
 type Written = Extract<WriteResult, { readonly kind: 'written' }>;
 
 /** The answer to a put or a delete that this node coordinated. Counts a write that was known already. */
-export function writeAnswer(
+export function writeResponse(
   { context, dot, report, versionsHeld }: Written,
   recordKey: Uint8Array,
   { tokens, metrics }: OperationDependencies,

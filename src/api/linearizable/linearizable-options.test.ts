@@ -37,7 +37,7 @@ beforeAll(async () => {
     access: { verify: () => undefined, rightsOf: () => rights },
     buckets: [{ ...testBucket, name: 'agreed', valueBytesMax: 10, conflictPolicy: 'linearizable' }],
     keyOperations: {
-      carryOut: async ({ request }) => {
+      execute: async ({ request }) => {
         asked.push(request);
         const report = { acked: 1, coordinator: nodeId('n1'), layoutVersion: 1 };
         return { kind: 'unchanged', state: absentSince(7), report };
@@ -98,8 +98,8 @@ test.each<[string, Put, string, string?]>([
 });
 
 test('a false condition is an answer, with the revision of what is there', async () => {
-  const answer = await clients.keyValue.put({ key, value, condition: ofData(10), returnCurrent: true });
-  expect(answer).toMatchObject({ applied: false, revision: 7, current: { state: 3, revision: 7 } });
+  const response = await clients.keyValue.put({ key, value, condition: ofData(10), returnCurrent: true });
+  expect(response).toMatchObject({ applied: false, revision: 7, current: { state: 3, revision: 7 } });
 });
 
 test('REJECT, too, is a condition, and an error when it is false', async () => {

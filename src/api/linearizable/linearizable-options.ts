@@ -4,7 +4,7 @@ import { equalBytes } from '../../core/bytes.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import { invalid, tooLarge } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import type { AgreedRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import type { RequestMark } from '../../core/linearizable/applied-requests.ts';
 import { decodeContent } from '../../core/linearizable/key-content.ts';
 import type { Condition } from '../../core/linearizable/key-request.ts';
@@ -162,7 +162,7 @@ function hasData(value: Uint8Array, data: Uint8Array): boolean {
 export function expiresAt(
   asked: WireExpiry,
   bucket: Bucket,
-  state: AgreedRecord,
+  state: LinearizableRecord,
   nowMicros: number,
 ): number | undefined {
   const expiry = expiryOf(asked, bucket, nowMicros);

@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { clientsOf, failureOf, startClientPort, testBucket } from '../../../test/support/grpc/client-port.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { nodeId } from '../../core/identity.ts';
-import { type AgreedRecord, absentSince } from '../../core/linearizable/linearizable-record.ts';
+import { type LinearizableRecord, absentSince } from '../../core/linearizable/linearizable-record.ts';
 import { withRequest } from '../../core/linearizable/applied-requests.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { GetResponse, OperationResult } from '../../gen/kindred/v1/kv.ts';
@@ -13,11 +13,11 @@ import type { KeyOperation, KeyResult } from '../../linearizable/key-operation.t
 const key = { bucket: 'agreed', key: Buffer.from('k') };
 const requestId = Buffer.alloc(16, 1);
 
-async function clientOf(carryOut: (operation: KeyOperation) => KeyResult) {
+async function clientOf(execute: (operation: KeyOperation) => KeyResult) {
   const port = await startClientPort({
     requestMs: 300,
     buckets: [{ ...testBucket, name: 'agreed', conflictPolicy: 'linearizable' }],
-    keyOperations: { carryOut: async (operation) => carryOut(operation) },
+    keyOperations: { execute: async (operation) => execute(operation) },
   });
   const { keyValue, channel } = clientsOf(port.address);
   onTestFinished(async () => {
@@ -30,15 +30,15 @@ async function clientOf(carryOut: (operation: KeyOperation) => KeyResult) {
 /** The leader has read the key in this revision. */
 function ledRead(revision: number): KeyResult {
   const value = { ...GetResponse.decode(new Uint8Array()), revision };
-  const answer = { id: 0, status: undefined, result: { $case: 'get', value } } as const;
-  return { kind: 'forwarded', result: encodeMessage(OperationResult, answer) };
+  const response = { id: 0, status: undefined, result: { $case: 'get', value } } as const;
+  return { kind: 'forwarded', result: encodeMessage(OperationResult, response) };
 }
 
 /** An owner shows a newer record, in which the request was applied under this stamp. */
 function shown(stamp: number): KeyResult {
   const mark = { id: digest64(requestId), body: 1 };
   const { requests } = withRequest(new Uint8Array(), mark, stamp, 32);
-  const state: AgreedRecord = { ...absentSince(0), stamp: 90, revision: 90, requests };
+  const state: LinearizableRecord = { ...absentSince(0), stamp: 90, revision: 90, requests };
   return { kind: 'unchanged', state, report: { acked: 2, coordinator: nodeId('n1'), layoutVersion: 1 } };
 }
 

@@ -5,7 +5,7 @@ import { StatusError } from '../../grpc-server/status.ts';
 import { emptyContext } from '../../core/causality/record.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
-import type { AgreedRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { findRequest } from '../../core/linearizable/applied-requests.ts';
 import { revisionUnder } from '../../core/linearizable/key-request.ts';
 import { contextOfRevision, dotOfRevision } from '../../core/linearizable/revision-context.ts';
@@ -36,15 +36,15 @@ export async function getLinearizable(
 ): Promise<GetResponse> {
   const { node } = run;
   checkReadOptions(options, key.recordKey, node.tokens);
-  const result = await node.keyOperations.carryOut(run.keyOperation(key, reading));
+  const result = await node.keyOperations.execute(run.keyOperation(key, reading));
   if (result.kind === 'forwarded') return run.forwarded(result);
   if (result.kind === 'written') throw new Error('assertion failed: a read writes nothing');
-  return stateAnswer(result.state, result.report, options?.omitData ?? false, key, node);
+  return stateResponse(result.state, result.report, options?.omitData ?? false, key, node);
 }
 
 /** A state of a key as a read answers it. */
-export function stateAnswer(
-  state: AgreedRecord,
+export function stateResponse(
+  state: LinearizableRecord,
   { acked, coordinator, layoutVersion }: KeyReport,
   omitData: boolean,
   { recordKey }: NamedKey,
@@ -87,7 +87,7 @@ export async function outcomeOfLinearizable(
   let led: GetResponse | undefined;
   let isRepaired = false;
   while (env.clock.monotonicMs() < operation.deadlineMs) {
-    const result = await keyOperations.carryOut({ ...operation, seenRevision: led?.revision, isRepaired });
+    const result = await keyOperations.execute({ ...operation, seenRevision: led?.revision, isRepaired });
     isRepaired = false;
     if (result.kind === 'unchanged') {
       const { state } = result;
@@ -107,14 +107,14 @@ export async function outcomeOfLinearizable(
       led = undefined;
       // A touch keeps the revision, so no answer of the leader shows it. But the owners can be made to agree on it.
       isRepaired = true;
-    } else if (result.kind === 'forwarded') led = answerOfLeader(result.result);
+    } else if (result.kind === 'forwarded') led = responseOfLeader(result.result);
     await new Promise<void>((resolve) => env.timers.after(pauseMs, resolve));
   }
   throw new OperationError({ kind: 'expired', outcome: 'not-a-write' });
 }
 
 /** Throws StatusError when the read failed there. */
-function answerOfLeader(bytes: Uint8Array): GetResponse {
+function responseOfLeader(bytes: Uint8Array): GetResponse {
   const { status, result } = OperationResult.decode(bytes);
   if (status !== undefined && status.code !== 0) throw new StatusError(status);
   if (result?.$case !== 'get') throw new Error(`a get was answered with ${result?.$case ?? 'nothing'}`);

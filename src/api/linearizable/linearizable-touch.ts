@@ -3,12 +3,12 @@
  * lock early.
  */
 
-import type { AgreedRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import type { ChangedValue } from '../../core/linearizable/key-request.ts';
 import { contextOfRevision } from '../../core/linearizable/revision-context.ts';
 import type { TouchRequest, TouchResponse } from '../../gen/kindred/v1/kv.ts';
 import { bodySum, expiresAt, writeChoices } from './linearizable-options.ts';
-import { refusal, reportMessage } from './linearizable-writes.ts';
+import { rejection, reportMessage } from './linearizable-writes.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
 import type { OperationRun } from '../key-value/operation.ts';
 
@@ -24,17 +24,17 @@ export async function touchLinearizable(
   const choices = writeChoices({ causality, options }, key, asked);
   // Without a context, the bucket's own rule for blind writes would refuse to touch an existing value.
   const condition = choices.from === 'context' ? choices.condition : undefined;
-  const change = (state: AgreedRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
+  const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     const { value } = state;
     if (value === undefined) return undefined;
     const asked = expiresAt(expiry, key.bucket, state, nowMicros);
     return { value, expiresAt: later(state.expiresAt, asked), keepsRevision: true };
   };
-  const result = await node.keyOperations.carryOut(run.keyOperation(key, { ...choices, condition, change }));
+  const result = await node.keyOperations.execute(run.keyOperation(key, { ...choices, condition, change }));
   if (result.kind === 'forwarded') return run.forwarded(result);
   if (result.kind === 'unchanged') {
     const { state } = result;
-    if (state.value !== undefined) throw refusal('conflict', state);
+    if (state.value !== undefined) throw rejection('conflict', state);
     const seen = tokens.encode(contextOfRevision(state.revision), key.recordKey);
     return { applied: false, context: seen, report: undefined };
   }

@@ -2,24 +2,24 @@
 
 import { bytesInPlaceMax } from '../../core/causality/record-growth.ts';
 import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
-import type { AgreedRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { type ContentChange, encodeContent, updateContent } from '../../core/linearizable/key-content.ts';
 import type { ChangedValue, KeyRequest } from '../../core/linearizable/key-request.ts';
 import { contextOfRevision, dotOfRevision } from '../../core/linearizable/revision-context.ts';
-import type { TotalRefusal } from '../../core/linearizable/running-totals.ts';
+import type { TotalRejection } from '../../core/linearizable/running-totals.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import type { UpdateRequest, UpdateResponse } from '../../gen/kindred/v1/kv.ts';
 import { expiresAt, writeChoices } from './linearizable-options.ts';
-import { refusal, reportMessage, typeMismatch } from './linearizable-writes.ts';
-import { answeredValue } from '../key-value/merged-value.ts';
+import { rejection, reportMessage, typeMismatch } from './linearizable-writes.ts';
+import { responseValue } from '../key-value/merged-value.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
 import type { OperationRun } from '../key-value/operation.ts';
 import type { WireExpiry } from '../key-value/request-options.ts';
 import { writerIdOf } from '../key-value/update-changes.ts';
 
 /** Why an update changes nothing. */
-type Refusal =
-  | TotalRefusal['kind']
+type Rejection =
+  | TotalRejection['kind']
   | 'counted-before'
   | 'type-mismatch'
   | 'too-many-members'
@@ -46,21 +46,21 @@ export async function updateLinearizable(
     body: asked.fingerprint,
   });
   const condition = choices.from === 'context' ? choices.condition : undefined;
-  let refused: Refusal | undefined;
-  let made: AgreedRecord | undefined;
-  const change = (state: AgreedRecord, stamp: number, nowMicros: number): ChangedValue | undefined => {
+  let rejected: Rejection | undefined;
+  let made: LinearizableRecord | undefined;
+  const change = (state: LinearizableRecord, stamp: number, nowMicros: number): ChangedValue | undefined => {
     const updated = updateContent(state, changes, membersMax, stamp);
-    refused = updated.kind === 'updated' ? undefined : updated.kind;
+    rejected = updated.kind === 'updated' ? undefined : updated.kind;
     if (updated.kind !== 'updated') return undefined;
     const value = updated.content && encodeContent(updated.content);
     const grows = updated.grows || (value?.length ?? 0) > (state.value?.length ?? 0) + bytesInPlaceMax;
     // The size includes the rows of running totals, which no client sees. A larger record might not fit into a frame between nodes.
     if (grows && (value?.length ?? 0) > limits.recordBytesMax) {
-      refused = 'too-many-bytes';
+      rejected = 'too-many-bytes';
       return undefined;
     }
     if (grows && node.isFull?.(key.bucket.name) === true) {
-      refused = 'bucket-full';
+      rejected = 'bucket-full';
       return undefined;
     }
     // An update sets the expiry of new values only. Touch changes that of others.
@@ -80,12 +80,12 @@ export async function updateLinearizable(
     mark: condition === undefined && changes.every(isCountedTotal) ? undefined : choices.mark,
     joins: condition === undefined,
   };
-  const result = await node.keyOperations.carryOut(run.keyOperation(key, request));
+  const result = await node.keyOperations.execute(run.keyOperation(key, request));
   if (result.kind === 'forwarded') return run.forwarded(result);
-  const answer = (state: AgreedRecord | undefined, revision: number, isReplayed: boolean): UpdateResponse => {
+  const response = (state: LinearizableRecord | undefined, revision: number, isReplayed: boolean): UpdateResponse => {
     if (isReplayed) metrics.replayedWrites.add();
     return {
-      value: state && answeredValue(shownRecord({ ...state, revision }).state, 0),
+      value: state && responseValue(shownRecord({ ...state, revision }).state, 0),
       context: tokens.encode(contextOfRevision(revision), key.recordKey),
       report: reportMessage(result.report, isReplayed),
       dot: dotOfRevision(revision),
@@ -93,13 +93,13 @@ export async function updateLinearizable(
     };
   };
   if (result.kind === 'written')
-    return answer(result.isReplayed ? undefined : made, result.revision, result.isReplayed);
+    return response(result.isReplayed ? undefined : made, result.revision, result.isReplayed);
   const { state } = result;
-  switch (refused) {
+  switch (rejected) {
     case 'counted-before':
-      return answer(state, state.revision, true);
+      return response(state, state.revision, true);
     case 'writer-expired':
-      throw new OperationError({ kind: refused, outcome: choices.isRetry ? 'unknown' : 'not-applied' });
+      throw new OperationError({ kind: rejected, outcome: choices.isRetry ? 'unknown' : 'not-applied' });
     case 'other-total':
       throw invalid(
         'changes',
@@ -117,9 +117,9 @@ export async function updateLinearizable(
         'too-large',
       );
     case 'bucket-full':
-      throw new OperationError({ kind: refused, bucket: key.bucket.name });
+      throw new OperationError({ kind: rejected, bucket: key.bucket.name });
     case undefined:
-      throw refusal('conflict', state);
+      throw rejection('conflict', state);
   }
 }
 

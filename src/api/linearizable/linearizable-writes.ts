@@ -1,7 +1,7 @@
 /** Put and Delete in linearizable buckets. */
 
 import { OperationError } from '../../core/coordinator/failure.ts';
-import type { AgreedRecord } from '../../core/linearizable/linearizable-record.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { decodeContent, encodeContent } from '../../core/linearizable/key-content.ts';
 import type { ChangedValue } from '../../core/linearizable/key-request.ts';
 import { contextOfRevision, dotOfRevision } from '../../core/linearizable/revision-context.ts';
@@ -10,7 +10,7 @@ import type { DeleteRequest, DeleteResponse, PutRequest, PutResponse } from '../
 import { ConsistencyLevel, type Value, type WriteReport } from '../../gen/kindred/v1/types.ts';
 import type { KeyReport, KeyResult } from '../../linearizable/key-operation.ts';
 import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
-import { stateAnswer } from './linearizable-reads.ts';
+import { stateResponse } from './linearizable-reads.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
 import { hasRequestId, type OperationRun } from '../key-value/operation.ts';
 import { expiryOf } from '../key-value/request-options.ts';
@@ -32,21 +32,21 @@ export async function putLinearizable(
   const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body });
   const content = encodeContent({ kind: 'plain', value: encoded });
   let isMerged = false;
-  let isRefused = false;
-  const change = (state: AgreedRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
+  let isRejected = false;
+  const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     isMerged = state.value !== undefined && decodeContent(state.value).kind === 'merged';
-    isRefused = content.length > (state.value?.length ?? 0) && node.isFull?.(key.bucket.name) === true;
-    if (isMerged || isRefused) return undefined;
+    isRejected = content.length > (state.value?.length ?? 0) && node.isFull?.(key.bucket.name) === true;
+    if (isMerged || isRejected) return undefined;
     return { value: content, expiresAt: expiresAt(request.expiry, key.bucket, state, nowMicros) };
   };
   const { condition, mark, isRetry } = choices;
-  const result = await node.keyOperations.carryOut(
+  const result = await node.keyOperations.execute(
     run.keyOperation(key, { condition, change, mark, isRetry }),
   );
   if (result.kind === 'forwarded') return run.forwarded(result);
   node.metrics.valueBytes.observe(value.data.length);
   if (isMerged && result.kind === 'unchanged') throw typeMismatch(result.state);
-  if (isRefused && result.kind === 'unchanged')
+  if (isRejected && result.kind === 'unchanged')
     throw new OperationError({ kind: 'bucket-full', bucket: key.bucket.name });
   return writeResponse(result, choices, request.returnCurrent === true, key, run);
 }
@@ -61,7 +61,7 @@ export async function deleteLinearizable(
   const body = bodySum('delete');
   const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body });
   const change = (): ChangedValue => ({ value: undefined, expiresAt: undefined });
-  const result = await node.keyOperations.carryOut(run.keyOperation(key, { ...choices, change }));
+  const result = await node.keyOperations.execute(run.keyOperation(key, { ...choices, change }));
   if (result.kind === 'forwarded') return run.forwarded(result);
   return writeResponse(result, choices, request.returnCurrent === true, key, run);
 }
@@ -93,7 +93,7 @@ function writeResponse(
     };
   }
   const { state, report } = result;
-  if (from !== 'condition') throw refusal(from === 'reject' ? 'key-exists' : 'conflict', state);
+  if (from !== 'condition') throw rejection(from === 'reject' ? 'key-exists' : 'conflict', state);
   const { revision } = state;
   return {
     applied: false,
@@ -102,7 +102,7 @@ function writeResponse(
     report: undefined,
     versionsHeld: 0,
     revision,
-    ...(returnCurrent && { current: stateAnswer(state, report, false, key, node) }),
+    ...(returnCurrent && { current: stateResponse(state, report, false, key, node) }),
   };
 }
 
@@ -122,7 +122,7 @@ export function reportMessage(
 }
 
 /** The state of the key forbids the write. The error carries the key's context. */
-export function refusal(kind: 'key-exists' | 'conflict', state: AgreedRecord): OperationError {
+export function rejection(kind: 'key-exists' | 'conflict', state: LinearizableRecord): OperationError {
   const problem =
     kind === 'conflict'
       ? 'the key was written to since the context was read'
@@ -130,7 +130,7 @@ export function refusal(kind: 'key-exists' | 'conflict', state: AgreedRecord): O
   return new OperationError({ kind, record: shownRecord(state), problem });
 }
 
-export function typeMismatch(state: AgreedRecord): OperationError {
+export function typeMismatch(state: LinearizableRecord): OperationError {
   const isMerged = state.value !== undefined && decodeContent(state.value).kind === 'merged';
   const problem = isMerged
     ? 'the key holds a value that only Update changes: delete it before you put another'

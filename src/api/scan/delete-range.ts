@@ -17,8 +17,8 @@ import type { OperationRun } from '../../repair/operations.ts';
 import { slowerThrottle } from '../../repair/slower-throttle.ts';
 import type { FoundKey } from '../../scan/partition-scan.ts';
 import { scanStart } from '../../scan/range-scan.ts';
-import type { CarriedOperations } from '../key-value/forwarded-operation.ts';
-import { FoundAnswers } from './scan-responses.ts';
+import type { ForwardedOperations } from '../key-value/forwarded-operation.ts';
+import { ScanResponses } from './scan-responses.ts';
 import type { ScanDependencies } from './scan-stream.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
 import type { OperationDependencies } from '../key-value/operation.ts';
@@ -26,7 +26,7 @@ import type { OperationDependencies } from '../key-value/operation.ts';
 export interface DeleteRangeDependencies {
   readonly node: OperationDependencies;
   readonly scans: ScanDependencies;
-  readonly operations: Pick<CarriedOperations, 'execute'>;
+  readonly operations: Pick<ForwardedOperations, 'execute'>;
   readonly throttle: Throttle;
 }
 
@@ -71,7 +71,7 @@ export async function deleteRange(
   range: DeleteRange,
   run: OperationRun,
 ): Promise<void> {
-  await new RangeDeletion(dependencies, range, run).carryOut();
+  await new RangeDeletion(dependencies, range, run).execute();
 }
 
 const linearizable: Strength = { kind: 'level', level: 'linearizable' };
@@ -80,7 +80,7 @@ class RangeDeletion {
   readonly #deps: DeleteRangeDependencies;
   readonly #range: DeleteRange;
   readonly #run: OperationRun;
-  readonly #answers: FoundAnswers;
+  readonly #responses: ScanResponses;
   readonly #throttle: Throttle;
   readonly #counters = { keys_seen: 0, keys_deleted: 0, keys_left: 0 };
 
@@ -89,7 +89,7 @@ class RangeDeletion {
     this.#range = range;
     this.#run = run;
     const { node, throttle } = dependencies;
-    this.#answers = new FoundAnswers(range.bucket, ReadOptions.create({ omitData: true }), node);
+    this.#responses = new ScanResponses(range.bucket, ReadOptions.create({ omitData: true }), node);
     const { keysPerSecondMax } = range;
     this.#throttle =
       keysPerSecondMax === undefined
@@ -97,7 +97,7 @@ class RangeDeletion {
         : slowerThrottle(throttle, node.env, keysPerSecondMax, (keys) => keys, run.isCancelled);
   }
 
-  async carryOut(): Promise<void> {
+  async execute(): Promise<void> {
     const { scans, node } = this.#deps;
     const { bucket, range } = this.#range;
     // A weaker read could overlook keys, which would stay although the deletion is reported as done.
@@ -109,7 +109,7 @@ class RangeDeletion {
     for (let attempt = 1; !this.#run.isCancelled(); attempt++) {
       try {
         const read = (recordKey: Uint8Array): Promise<GetResponse | undefined> =>
-          this.#answers.read(recordKey);
+          this.#responses.read(recordKey);
         const keys = scans.scanBucket(bucket.name, strength, {
           range,
           from,
@@ -144,7 +144,7 @@ class RangeDeletion {
     if (dryRun) return;
     await this.#throttle.take(1, found.recordKey.length);
     if (this.#run.isCancelled()) return;
-    const { versions, context } = await this.#answers.of(found);
+    const { versions, context } = await this.#responses.of(found);
     const isLater = ({ writtenAt }: GetResponse['versions'][number]): boolean =>
       writtenBefore !== undefined &&
       writtenAt !== undefined &&
@@ -169,9 +169,9 @@ class RangeDeletion {
         fieldPrefix: '',
       },
     );
-    const answer = status === undefined && result?.$case === 'delete' ? result.value : undefined;
+    const response = status === undefined && result?.$case === 'delete' ? result.value : undefined;
     // It counts if the deletion stands alone, and not beside or after a value that was written meanwhile.
-    if (answer?.applied === true || answer?.versionsHeld === 1) counters.keys_deleted++;
+    if (response?.applied === true || response?.versionsHeld === 1) counters.keys_deleted++;
     else counters.keys_left++;
   }
 

@@ -28,7 +28,7 @@ test('a key with a group leaves `key` empty, and has as many bytes as any other'
   const bytes = (length: number): Buffer => Buffer.alloc(length, 'k');
   const named = (key: object) => () => namedKey(Key.create(key), buckets, limits).recordKey.length;
   expect(named({ group: bytes(255), groupKey: bytes(768) })()).toBe(named({ key: bytes(1_024) })());
-  const refused: readonly [object, string][] = [
+  const rejected: readonly [object, string][] = [
     [{ group: bytes(255), groupKey: bytes(769) }, 'key.group_key'],
     [{ group: bytes(256), groupKey: bytes(1) }, 'key.group'],
     [{ groupKey: bytes(1) }, 'key.group'],
@@ -36,6 +36,6 @@ test('a key with a group leaves `key` empty, and has as many bytes as any other'
     [{ group: bytes(1), groupKey: bytes(1), key: bytes(1) }, 'key.key'],
     [{ group: bytes(0), groupKey: bytes(0) }, 'key.key'],
   ];
-  for (const [key, field] of refused)
+  for (const [key, field] of rejected)
     expect(named(key)).toThrow(expect.objectContaining({ failure: expect.objectContaining({ field }) }));
 });

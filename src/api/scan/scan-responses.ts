@@ -7,20 +7,20 @@ import { MalformedError } from '../../core/binary.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
-import { decodeAgreedRecord } from '../../core/linearizable/linearizable-record-codec.ts';
+import { decodeLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import type { FoundKey } from '../../scan/partition-scan.ts';
 import { conflictModeOf, get } from '../key-value/get.ts';
-import { carryOut, type OperationDependencies } from '../key-value/operation.ts';
+import { execute, type OperationDependencies } from '../key-value/operation.ts';
 import { getResponseOf } from '../key-value/read-response.ts';
 
 /** For one key whose replicas differ. */
 const readMs = 10_000;
 
-export class FoundAnswers {
+export class ScanResponses {
   readonly #bucket: Bucket;
   readonly #options: ReadOptions | undefined;
   readonly #node: OperationDependencies;
@@ -39,7 +39,7 @@ export class FoundAnswers {
     if (found.kind === 'read') return found.read;
     const { recordKey, record } = found;
     try {
-      return this.#answerOf(recordKey, record as Uint8Array);
+      return this.#responseOf(recordKey, record as Uint8Array);
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
       return this.#get(recordKey);
@@ -48,16 +48,16 @@ export class FoundAnswers {
 
   /** For a key whose replicas differ. `undefined`: it has no value. Rejects with StatusError. */
   async read(recordKey: Uint8Array): Promise<GetResponse | undefined> {
-    const answer = await this.#get(recordKey);
-    return answer.state === GetResponse_State.STATE_ABSENT ? undefined : answer;
+    const response = await this.#get(recordKey);
+    return response.state === GetResponse_State.STATE_ABSENT ? undefined : response;
   }
 
   /** What Get answers if all replicas hold this record. Throws MalformedError. */
-  #answerOf(recordKey: Uint8Array, record: Uint8Array): GetResponse {
+  #responseOf(recordKey: Uint8Array, record: Uint8Array): GetResponse {
     const { tokens, env } = this.#node;
     const omitData = this.#options?.omitData ?? false;
     if (this.#bucket.conflictPolicy === 'linearizable') {
-      const state = decodeAgreedRecord(record, crc32);
+      const state = decodeLinearizableRecord(record, crc32);
       // The replica that listed the key has found it alive.
       const view = { recordKey, nowMicros: 0, onConflict: 'return-all', omitData } as const;
       return { ...getResponseOf(shownRecord(state), undefined, view, tokens), revision: state.revision };
@@ -73,6 +73,6 @@ export class FoundAnswers {
     // The permission of the client was checked when the scan began.
     const caller = { kind: 'client', rights: undefined } as const;
     const how = { caller, deadlineMs, isRetry: false, fieldPrefix: '' };
-    return { ...(await carryOut(get, request, how, this.#node)), report: undefined };
+    return { ...(await execute(get, request, how, this.#node)), report: undefined };
   }
 }

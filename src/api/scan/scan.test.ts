@@ -12,11 +12,11 @@ test('whoever may read keys with a prefix may scan that prefix, or a longer one,
     return rights.allow(verb, on(ScanRequest.fromPartial({ range })));
   };
   expect([mayScan('shop', 'user/'), mayScan('shop', 'user/7')]).toEqual([true, true]);
-  const refused = [
+  const rejected = [
     mayScan('shop', ''),
     mayScan('shop', 'user'),
     mayScan('', 'user/'),
     mayScan('shop', '', 'user/'),
   ];
-  expect(refused).toEqual([false, false, false, false]);
+  expect(rejected).toEqual([false, false, false, false]);
 });

@@ -20,7 +20,7 @@ import {
 } from '../../gen/kindred/v1/kv.ts';
 import { ConflictMode, ReadOptions } from '../../gen/kindred/v1/types.ts';
 import type { FoundKey } from '../../scan/partition-scan.ts';
-import { FoundAnswers } from './scan-responses.ts';
+import { ScanResponses } from './scan-responses.ts';
 import {
   type FoundRow,
   FoundStream,
@@ -94,7 +94,7 @@ function scanOf(
     reverse: request.reverse,
   });
   const omitData = content !== 'versions' || options?.omitData === true;
-  const answers = new FoundAnswers(bucket, ReadOptions.create({ ...options, omitData }), node);
+  const responses = new ScanResponses(bucket, ReadOptions.create({ ...options, omitData }), node);
   return {
     named,
     strength: isLinearizable ? linearizable : strengthOf(options?.strength, bucket, 'read'),
@@ -104,7 +104,7 @@ function scanOf(
     records: content === 'versions',
     withDeleted: false,
     groups: content === 'groups',
-    read: (recordKey) => answers.read(recordKey),
+    read: (recordKey) => responses.read(recordKey),
     rowOf: (found) => {
       const key = splitRecordKey(found.recordKey);
       if (content === 'groups')
@@ -114,7 +114,7 @@ function scanOf(
         };
       const bytes = key.key.length + (key.groupKey?.length ?? 0);
       if (content === 'versions') {
-        const result = answers.of(found);
+        const result = responses.of(found);
         // Waiting for a promise for every row would cost too much, so only rows that are promises are awaited.
         return result instanceof Promise
           ? result.then((read) => rowWithVersions(key, bytes, found, read))

@@ -10,11 +10,11 @@ import { decodeRecord } from '../../core/causality/record-codec.ts';
 import type { Strength } from '../../core/coordinator/consistency-level.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
-import { decodeAgreedRecord } from '../../core/linearizable/linearizable-record-codec.ts';
+import { decodeLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { ExportedRecord, ExportRequest, type ExportResponse } from '../../gen/kindred/v1/export.ts';
-import type { CarriedOperations } from '../key-value/forwarded-operation.ts';
+import type { ForwardedOperations } from '../key-value/forwarded-operation.ts';
 import { exportedRecord, exportedValue } from './exported-record.ts';
 import { FoundStream, type FoundStreamOptions, type ScanDependencies } from '../scan/scan-stream.ts';
 import { mergedVersion } from '../key-value/merged-value.ts';
@@ -28,7 +28,7 @@ export interface ExportDependencies
   readonly scans: ScanDependencies;
   readonly metrics: Pick<OperationDependencies['metrics'], 'requestEnded'>;
   readonly coordination: Pick<Coordination, 'read'>;
-  readonly operations: Pick<CarriedOperations, 'execute'>;
+  readonly operations: Pick<ForwardedOperations, 'execute'>;
 }
 
 /** Also `inspect`, because it shows what replicas store besides values. */
@@ -113,7 +113,7 @@ function heldRecord(
   bytes: Uint8Array,
 ): ExportedRecord | undefined {
   if (conflictPolicy !== 'linearizable') return exportedRecord(recordKey, decodeRecord(bytes, crc32));
-  const agreed = decodeAgreedRecord(bytes, crc32);
+  const agreed = decodeLinearizableRecord(bytes, crc32);
   const { versions, state } = shownRecord(agreed);
   // The replica that listed the key has found it alive.
   const shown = versions.map((version) => versionMessage(version, 0, false));

@@ -19,7 +19,7 @@ import {
   UpdateRequest,
 } from '../../gen/kindred/v1/kv.ts';
 import { ErrorReason, MergedValue, Value } from '../../gen/kindred/v1/types.ts';
-import type { CarriedOperations } from '../key-value/forwarded-operation.ts';
+import type { ForwardedOperations } from '../key-value/forwarded-operation.ts';
 import { changesTo } from '../key-value/merged-changes.ts';
 import { mergedValueOf } from '../key-value/merged-value.ts';
 import type { Circumstances } from '../key-value/operation.ts';
@@ -32,7 +32,7 @@ export interface LinearizableImport {
   readonly record: VersionedRecord;
   readonly nowMicros: number;
   readonly how: Circumstances;
-  readonly operations: Pick<CarriedOperations, 'execute'>;
+  readonly operations: Pick<ForwardedOperations, 'execute'>;
 }
 
 /** `kept`: the key has another value. */
@@ -82,10 +82,10 @@ async function putValue(
         : { $case: 'expireTime', value: timestampOf(expiresAt) },
     returnCurrent: true,
   });
-  const answer = await execute(asked, { $case: 'put', value: request });
-  if (answer.$case !== 'put') throw unexpected(answer.$case);
-  if (answer.value.applied === true) return 'merged';
-  const held = answer.value.current?.versions[0]?.body;
+  const response = await execute(asked, { $case: 'put', value: request });
+  if (response.$case !== 'put') throw unexpected(response.$case);
+  if (response.value.applied === true) return 'merged';
+  const held = response.value.current?.versions[0]?.body;
   const isSame = held?.$case === 'value' && equalBytes(encodeValue(held.value), encodeValue(value));
   return isSame ? 'contained' : 'kept';
 }
@@ -112,9 +112,9 @@ async function updateValue(
   const ttl = lifeMicros === undefined ? undefined : durationOfMs(lifeMicros / 1_000);
   // The context makes sure that nothing is changed if somebody has written the key since.
   const request = UpdateRequest.fromPartial({ key, changes: [...changes], context: held.context, ttl });
-  const answer = await execute(asked, { $case: 'update', value: request });
-  if (answer.$case !== 'update') throw unexpected(answer.$case);
-  if (isForEver) await keepForEver(asked, answer.value.context);
+  const response = await execute(asked, { $case: 'update', value: request });
+  if (response.$case !== 'update') throw unexpected(response.$case);
+  if (isForEver) await keepForEver(asked, response.value.context);
   return 'merged';
 }
 
@@ -133,19 +133,19 @@ async function keepForEver(
 
 async function read(asked: LinearizableImport): Promise<GetResponse> {
   const get = { key: splitRecordKey(asked.recordKey), options: undefined };
-  const answer = await execute(asked, { $case: 'get', value: get });
-  if (answer.$case !== 'get') throw unexpected(answer.$case);
-  return answer.value;
+  const response = await execute(asked, { $case: 'get', value: get });
+  if (response.$case !== 'get') throw unexpected(response.$case);
+  return response.value;
 }
 
-type Answer = NonNullable<Awaited<ReturnType<CarriedOperations['execute']>>['result']>;
+type Response = NonNullable<Awaited<ReturnType<ForwardedOperations['execute']>>['result']>;
 
-async function execute({ operations, how }: LinearizableImport, op: Operation['op']): Promise<Answer> {
+async function execute({ operations, how }: LinearizableImport, op: Operation['op']): Promise<Response> {
   const { status, result } = await operations.execute({ id: 0, op, timeout: undefined }, how);
   if (status !== undefined) throw new StatusError(status);
-  return result as Answer;
+  return result as Response;
 }
 
-function unexpected(answer: string): Error {
-  return new Error(`assertion failed: an import was answered with ${answer}`);
+function unexpected(response: string): Error {
+  return new Error(`assertion failed: an import was answered with ${response}`);
 }

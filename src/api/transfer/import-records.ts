@@ -22,7 +22,7 @@ import {
   type ImportResponse,
 } from '../../gen/kindred/v1/export.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
-import type { CarriedOperations } from '../key-value/forwarded-operation.ts';
+import type { ForwardedOperations } from '../key-value/forwarded-operation.ts';
 import { recordOfExport } from './exported-record.ts';
 import { importLinearizable } from './import-linearizable.ts';
 import { namedKey } from '../key-value/named-key.ts';
@@ -45,7 +45,7 @@ export interface ImportDependencies
   readonly revisions: Pick<RevisionAdvance, 'pass'>;
   readonly metrics: Pick<OperationDependencies['metrics'], 'requestEnded'>;
   readonly coordination: { import(operation: ImportOperation): Promise<ImportResult> };
-  readonly operations: Pick<CarriedOperations, 'execute'>;
+  readonly operations: Pick<ForwardedOperations, 'execute'>;
 }
 
 export interface ImportOptions extends DeadlineOptions {
@@ -176,17 +176,17 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     }
     this.#messages.shift();
     this.#import(message.records)
-      .then((answer) => {
+      .then((response) => {
         admission.leave(message.bytes);
         this.#isWorking = false;
-        if (!this.#ended) this.#isBlocked = !this.#call.send(answer);
+        if (!this.#ended) this.#isBlocked = !this.#call.send(response);
         this.#next();
       })
       .catch(reportIncident);
   }
 
   async #import(records: readonly ExportedRecord[]): Promise<ImportResponse> {
-    const answer = { merged: 0, contained: 0, kept: 0 };
+    const response = { merged: 0, contained: 0, kept: 0 };
     const failures: ImportFailure[] = [];
     let next = 0;
     const worker = async (): Promise<void> => {
@@ -194,15 +194,15 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
         const index = next++;
         const result = await this.#importOne(records[index] as ExportedRecord, `records[${index}]`);
         if (typeof result !== 'string') failures.push({ index, status: result });
-        else if (result === 'kept') answer.kept++;
+        else if (result === 'kept') response.kept++;
         else {
-          answer.merged++;
-          if (result === 'contained') answer.contained++;
+          response.merged++;
+          if (result === 'contained') response.contained++;
         }
       }
     };
     await Promise.all(Array.from({ length: Math.min(concurrency, records.length) }, worker));
-    return { ...answer, failures: failures.sort((a, b) => a.index - b.index) };
+    return { ...response, failures: failures.sort((a, b) => a.index - b.index) };
   }
 
   /** Never rejects. */
@@ -232,8 +232,8 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     const { env, buckets, coordination, operations, openDataTypes, openGroups, isFull } = this.#deps;
     const { limits } = this.#options;
     const { rights } = this.#call;
-    const refusal = refusalOf(rights, bucketName) ?? rights?.begin(bucketName);
-    if (refusal !== undefined) throw new OperationError(refusal);
+    const rejection = rejectionOf(rights, bucketName) ?? rights?.begin(bucketName);
+    if (rejection !== undefined) throw new OperationError(rejection);
     const { bucket, recordKey } = namedKey(message.key, buckets, limits);
     const record = recordOfExport(message, limits);
     const deadlineMs = nowMs + workMs(Number.POSITIVE_INFINITY, this.#options);
@@ -272,10 +272,10 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   }
 }
 
-function refusalOf(rights: CallerRights | undefined, bucket: string): Failure | undefined {
+function rejectionOf(rights: CallerRights | undefined, bucket: string): Failure | undefined {
   for (const verb of verbs) {
-    const refusal = rights?.refusal(verb, { kind: 'bucket', bucket });
-    if (refusal !== undefined) return refusal;
+    const rejection = rights?.refusal(verb, { kind: 'bucket', bucket });
+    if (rejection !== undefined) return rejection;
   }
   return undefined;
 }

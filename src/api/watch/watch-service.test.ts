@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { testBucket } from '../../../test/support/grpc/client-port.ts';
 import { contextTokens } from '../../../test/support/context-tokens.ts';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import { passUntil, scriptedHomes } from '../../../test/support/fakes/scripted-replicas.ts';
+import { passUntil, scriptedReplicas } from '../../../test/support/fakes/scripted-replicas.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -24,7 +24,7 @@ const keys = Array.from({ length: 12 }, (_, at) => `k${at}`);
 const valueBytes = 100_000;
 
 /** What the leader of a key answers. */
-const answer: Awaited<ReturnType<KeyOperations['carryOut']>> = {
+const response: Awaited<ReturnType<KeyOperations['execute']>> = {
   kind: 'forwarded',
   result: OperationResult.encode(
     OperationResult.create({
@@ -47,7 +47,7 @@ const answer: Awaited<ReturnType<KeyOperations['carryOut']>> = {
 };
 
 /** A client that watches a linearizable bucket in which all keys have changed at once. */
-function watching(carryOut: KeyOperations['carryOut']) {
+function watching(execute: KeyOperations['execute']) {
   const env = new FakeEnv();
   const buckets = new Map([[exact.name, exact]]);
   const told: WatchResponse[] = [];
@@ -59,12 +59,12 @@ function watching(carryOut: KeyOperations['carryOut']) {
     {
       env,
       buckets,
-      keyOperations: { carryOut },
+      keyOperations: { execute },
       tokens: contextTokens('test'),
       watchTokens: new StreamTokens(watchTokenForm, Buffer.from('test'), digest64, crc32),
-      watch: scriptedHomes(env, {
+      watch: scriptedReplicas(env, {
         homes: [['n1']],
-        answer: (_, { step, position }) =>
+        response: (_, { step, position }) =>
           step === Step.STEP_READ && position === 0 ? { position: 12, end: 12, entries } : undefined,
       }),
     },
@@ -90,7 +90,7 @@ const changesOf = (told: readonly WatchResponse[]): number =>
   told.reduce((sum, { changes }) => sum + changes.length, 0);
 
 test('large values of linearizable keys come in several messages, and only the last one has a new token', async () => {
-  const { env, told, leave } = watching(async () => answer);
+  const { env, told, leave } = watching(async () => response);
   await passUntil(env, () => changesOf(told) === keys.length);
   const parts = told.filter(({ changes }) => changes.length > 0);
   expect(parts.map(({ changes }) => changes.length)).toEqual([2, 2, 2, 2, 2, 2]);
@@ -129,7 +129,7 @@ test('an error of a leader does not end the watch when there is a new cluster ma
   const { env, buckets, told, leave } = watching(async () => {
     buckets.set(exact.name, { ...exact });
     if (reads++ === 0) throw passing;
-    return answer;
+    return response;
   });
   await passUntil(env, () => changesOf(told) === keys.length);
   await leave();

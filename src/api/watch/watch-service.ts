@@ -25,7 +25,7 @@ import {
 import type { KeyOperations } from '../../linearizable/key-operation.ts';
 import { runWatch } from '../../watch/watch-run.ts';
 import type { WatchDependencies, WatchMessage } from '../../watch/watcher.ts';
-import { stateAnswer } from '../linearizable/linearizable-reads.ts';
+import { stateResponse } from '../linearizable/linearizable-reads.ts';
 import type { KeyLimits } from '../key-value/named-key.ts';
 import { getResponseOf } from '../key-value/read-response.ts';
 import { type WatchTarget, watchTarget } from './watch-target.ts';
@@ -231,7 +231,7 @@ class ClientWatch {
     while (!this.#call.cancelled) {
       const bucket = this.#bucket;
       try {
-        const result = await keyOperations.carryOut({
+        const result = await keyOperations.execute({
           bucket,
           recordKey,
           request: reading,
@@ -241,9 +241,9 @@ class ClientWatch {
           passedOn: undefined,
           isLeaderNeeded: true,
         });
-        if (result.kind === 'forwarded') return answerOfLeader(result.result);
+        if (result.kind === 'forwarded') return responseOfLeader(result.result);
         if (result.kind === 'written') throw new Error('assertion failed: a read writes nothing');
-        return stateAnswer(result.state, result.report, omitData, { bucket, recordKey }, { tokens });
+        return stateResponse(result.state, result.report, omitData, { bucket, recordKey }, { tokens });
       } catch (error) {
         // Too few replicas are up, or the leader has just changed.
         if (!(error instanceof OperationError || error instanceof StatusError)) throw error;
@@ -276,7 +276,7 @@ function unreadable(error: OperationError | StatusError): StatusError {
 }
 
 /** Throws StatusError when the read failed there. */
-function answerOfLeader(bytes: Uint8Array): GetResponse {
+function responseOfLeader(bytes: Uint8Array): GetResponse {
   const { status: item, result } = OperationResult.decode(bytes);
   if (item !== undefined && item.code !== 0) throw new StatusError(item);
   if (result?.$case !== 'get') throw new Error(`a get was answered with ${result?.$case ?? 'nothing'}`);

@@ -16,7 +16,7 @@ test('the server knows the deadline, and a read that exceeds it failed', async (
 });
 
 test('an node.endpoint that cannot be reached is passed over, for reads and for writes', async () => {
-  node.answers.get = () => found('hi');
+  node.responses.get = () => found('hi');
   expect((await run(['get', 'k', '-e', `127.0.0.1:1,${node.endpoint}`])).out).toBe('hi');
   expect((await run(['put', 'k', 'v', '-e', '127.0.0.1:1', '-e', node.endpoint])).code).toBe(0);
   expect(node.asked.puts).toHaveLength(1);

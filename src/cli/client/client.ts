@@ -18,7 +18,7 @@ interface UnaryMethod {
   // biome-ignore lint/suspicious/noExplicitAny: the request of any method
   readonly requestType: { encode(request: any): { finish(): Uint8Array } };
   readonly requestStream: false;
-  readonly responseType: { decode(answer: Uint8Array): unknown };
+  readonly responseType: { decode(response: Uint8Array): unknown };
   readonly responseStream: false;
 }
 
@@ -30,7 +30,7 @@ interface StreamMethod extends Omit<UnaryMethod, 'responseStream'> {
 type RequestOf<Method> = Method extends UnaryMethod | StreamMethod
   ? Parameters<Method['requestType']['encode']>[0]
   : never;
-type AnswerOf<Method> = Method extends UnaryMethod | StreamMethod
+type ResponseOf<Method> = Method extends UnaryMethod | StreamMethod
   ? ReturnType<Method['responseType']['decode']>
   : never;
 
@@ -42,14 +42,14 @@ export interface Node {
     service: { readonly fullName: string; readonly methods: Methods },
     method: Name,
     request: RequestOf<Methods[Name]>,
-  ): Promise<AnswerOf<Methods[Name]>>;
+  ): Promise<ResponseOf<Methods[Name]>>;
   /** Calls a method that answers with a stream. */
   stream<Methods, Name extends keyof Methods>(
     service: { readonly fullName: string; readonly methods: Methods },
     method: Name,
     request: RequestOf<Methods[Name]>,
     ends: StreamEnds,
-  ): AsyncIterable<AnswerOf<Methods[Name]>>;
+  ): AsyncIterable<ResponseOf<Methods[Name]>>;
 }
 
 /** Where clients find a node when nothing else is said. */
@@ -123,22 +123,22 @@ export class ClusterClient {
    * The answer of `ask`, through one endpoint after the other while none can be reached. Throws CallFailure; when an
    * earlier attempt of a write may have happened, its outcome is unknown whatever the later ones said.
    */
-  async read<Answer>(ask: (node: Node) => Promise<Answer>): Promise<Answer> {
+  async read<Response>(ask: (node: Node) => Promise<Response>): Promise<Response> {
     return this.attempt(false, ask);
   }
 
   /** As {@link read}, for a write that carries a request id. `isAgain`: another node was sent it before. */
-  async write<Answer>(ask: (node: Node, isAgain: boolean) => Promise<Answer>): Promise<Answer> {
+  async write<Response>(ask: (node: Node, isAgain: boolean) => Promise<Response>): Promise<Response> {
     return this.attempt(true, ask);
   }
 
   /** As {@link write}, without a request id: when a node may have got it, no other one is asked. */
-  async writeOnce<Answer>(ask: (node: Node) => Promise<Answer>): Promise<Answer> {
+  async writeOnce<Response>(ask: (node: Node) => Promise<Response>): Promise<Response> {
     return this.attempt(true, ask, true);
   }
 
   /** The answer of `ask` through this endpoint and no other. Throws CallFailure. */
-  async at<Answer>(endpoint: string, writes: boolean, ask: (node: Node) => Promise<Answer>): Promise<Answer> {
+  async at<Response>(endpoint: string, writes: boolean, ask: (node: Node) => Promise<Response>): Promise<Response> {
     const { token } = this;
     try {
       return await ask(this.node(endpoint));
@@ -180,17 +180,17 @@ export class ClusterClient {
       stream: async function* (service, method, request, ends) {
         const { name, requestType, responseType } = service.methods[method] as StreamMethod;
         const bytes = requestType.encode(request).finish();
-        for await (const answer of connection.stream(`/${service.fullName}/${name}`, bytes, ends))
-          yield responseType.decode(answer) as never;
+        for await (const response of connection.stream(`/${service.fullName}/${name}`, bytes, ends))
+          yield responseType.decode(response) as never;
       },
     };
   }
 
-  private async attempt<Answer>(
+  private async attempt<Response>(
     writes: boolean,
-    ask: (node: Node, isAgain: boolean) => Promise<Answer>,
+    ask: (node: Node, isAgain: boolean) => Promise<Response>,
     isOnce = false,
-  ): Promise<Answer> {
+  ): Promise<Response> {
     let mayHaveHappened = false;
     let last: CallFailure | undefined;
     for (const endpoint of this.endpoints) {

@@ -14,8 +14,8 @@ export interface ClusterNode {
 }
 
 /** What a node answered, or why it did not. */
-export type NodeAnswer<Answer> =
-  | { readonly kind: 'answer'; readonly node: ClusterNode; readonly answer: Answer }
+export type NodeResponse<Response> =
+  | { readonly kind: 'answer'; readonly node: ClusterNode; readonly response: Response }
   | { readonly kind: 'failure'; readonly node: ClusterNode; readonly failure: CallFailure };
 
 /** Nodes that are asked at the same time. */
@@ -52,27 +52,27 @@ export async function livenessOfMembers(client: ClusterClient): Promise<Readonly
 }
 
 /** Calls each of the nodes, some at a time, and gives their answers in the same order. */
-export async function askNodes<Answer>(
+export async function askNodes<Response>(
   client: ClusterClient,
   nodes: readonly ClusterNode[],
-  ask: (node: Node) => Promise<Answer>,
-): Promise<readonly NodeAnswer<Answer>[]> {
-  const answers: NodeAnswer<Answer>[] = [];
+  ask: (node: Node) => Promise<Response>,
+): Promise<readonly NodeResponse<Response>[]> {
+  const responses: NodeResponse<Response>[] = [];
   for (let from = 0; from < nodes.length; from += askedAtOnceMax) {
     const some = nodes.slice(from, from + askedAtOnceMax);
-    answers.push(...(await Promise.all(some.map((node) => askNode(client, node, ask)))));
+    responses.push(...(await Promise.all(some.map((node) => askNode(client, node, ask)))));
   }
-  return answers;
+  return responses;
 }
 
-async function askNode<Answer>(
+async function askNode<Response>(
   client: ClusterClient,
   node: ClusterNode,
-  ask: (node: Node) => Promise<Answer>,
-): Promise<NodeAnswer<Answer>> {
+  ask: (node: Node) => Promise<Response>,
+): Promise<NodeResponse<Response>> {
   try {
-    const answer = await client.at(node.address, false, ask);
-    return { kind: 'answer', node, answer };
+    const response = await client.at(node.address, false, ask);
+    return { kind: 'answer', node, response };
   } catch (error) {
     if (error instanceof CallFailure) return { kind: 'failure', node, failure: error };
     throw error;

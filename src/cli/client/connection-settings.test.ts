@@ -83,10 +83,10 @@ test('a file has clusters by name', async () => {
   const write = (content: unknown): void => writeFileSync(path, JSON.stringify(content));
   const own = { shop: { ...clusters.shop, ca: '../ca.crt', cert: '../tls.crt', key: '../tls.key' } };
   write({ clusters: own });
-  const home = { XDG_CONFIG_HOME: folder };
+  const replica = { XDG_CONFIG_HOME: folder };
   // Something else listens where the environment says.
   const elsewhere = (args: string[], environment: Record<string, string> = {}): Promise<CommandResult> =>
-    runCommandLine('127.0.0.1:1', ['put', 'k', 'v', ...args], { environment: { ...home, ...environment } });
+    runCommandLine('127.0.0.1:1', ['put', 'k', 'v', ...args], { environment: { ...replica, ...environment } });
   expect(await elsewhere(['--cluster', 'shop'])).toMatchObject({ code: 0, err: '' });
   expect(await elsewhere([], { KINDRED_CLUSTER: 'shop', KINDRED_ENDPOINT: '' })).toMatchObject({ code: 0 });
   write({ default: 'shop', clusters: own });

@@ -104,11 +104,11 @@ test('a failure without a detail is not called "not applied" unless nothing can 
   };
   expect((await run(['put', 'k', 'v'])).code).toBe(3);
   expect((await run(['get', 'k'])).code).toBe(1);
-  const refused = await run(['put', 'k', 'v', '-e', '127.0.0.1:1']);
-  expect(refused.code).toBe(1);
-  expect(refused.err).toContain('NOT APPLIED');
-  expect(refused.err).toContain('error: connection refused [UNAVAILABLE, CONNECTION; 127.0.0.1:1]');
-  expect(refused.err).toContain('is a node running at 127.0.0.1:1?');
+  const rejected = await run(['put', 'k', 'v', '-e', '127.0.0.1:1']);
+  expect(rejected.code).toBe(1);
+  expect(rejected.err).toContain('NOT APPLIED');
+  expect(rejected.err).toContain('error: connection refused [UNAVAILABLE, CONNECTION; 127.0.0.1:1]');
+  expect(rejected.err).toContain('is a node running at 127.0.0.1:1?');
 });
 
 test('a call that went through a proxy says so, and how to go without', async () => {

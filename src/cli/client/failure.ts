@@ -9,7 +9,7 @@ import { ErrorDetail, errorReasonToJSON, type ItemStatus, WriteOutcome } from '.
 import { connectionText } from '../../peer-link/connection-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import type { CallError } from './node-connection.ts';
-import { ANSWER_BYTES_MAX } from './unary-response.ts';
+import { RESPONSE_BYTES_MAX } from './unary-response.ts';
 
 /** What is known about the write that a failed call asked for. */
 export type Outcome = 'not-a-write' | 'not-applied' | 'unknown';
@@ -90,7 +90,7 @@ export function callFailure(
   const tooLarge =
     code === 'RESOURCE_EXHAUSTED' &&
     /^Received message (larger than max|that decompresses to a size larger than)/.test(message) &&
-    !message.includes(` vs ${ANSWER_BYTES_MAX})`);
+    !message.includes(` vs ${RESPONSE_BYTES_MAX})`);
   // No detail: not our server, or no server at all. Only what was certainly not sent is certainly not applied.
   const notApplied = !error.sent || tooLarge || code === 'INVALID_ARGUMENT' || code === 'UNIMPLEMENTED';
   const through = proxy === undefined ? '' : ` (through the proxy ${proxy.address} of $${proxy.variable})`;

@@ -10,7 +10,7 @@ import {
 import { type AddressInfo, connect, createServer as createTcpServer, type Server } from 'node:net';
 import { afterEach, expect, test, vi } from 'vitest';
 import { CallError, NodeConnection } from './node-connection.ts';
-import { framed, receiveAnswer } from './unary-response.ts';
+import { framed, receiveResponse } from './unary-response.ts';
 
 const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
@@ -27,13 +27,13 @@ async function listening(server: Server | Http2Server): Promise<string> {
 
 /** A connection to a server that does `answer` with each call. */
 async function connectionTo(
-  answer: (stream: ServerHttp2Stream, session: ServerHttp2Session) => void,
+  response: (stream: ServerHttp2Stream, session: ServerHttp2Session) => void,
   timeoutMs = 5_000,
 ): Promise<{ connection: NodeConnection; endpoint: string }> {
   const server = createServer();
   server.on('stream', (stream) => {
     stream.on('error', () => {});
-    answer(stream, stream.session as ServerHttp2Session);
+    response(stream, stream.session as ServerHttp2Session);
   });
   const endpoint = await listening(server);
   return { connection: connection(endpoint, timeoutMs), endpoint };
@@ -48,7 +48,7 @@ function connection(endpoint: string, timeoutMs = 5_000, token?: string): NodeCo
   return opened;
 }
 
-function answerOk(stream: ServerHttp2Stream, message: Uint8Array): void {
+function responseOk(stream: ServerHttp2Stream, message: Uint8Array): void {
   stream.respond({ 'content-type': 'application/grpc+proto' }, { waitForTrailers: true });
   stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': '0' }));
   stream.end(framed(message));
@@ -69,10 +69,10 @@ test('calls share a connection, and the next one connects again after it has end
   const sessions = new Set<ServerHttp2Session>();
   const { connection } = await connectionTo((stream, session) => {
     sessions.add(session);
-    answerOk(stream, hello);
+    responseOk(stream, hello);
   });
-  const answers = await Promise.all([connection.call('/s/m', hello), connection.call('/s/m', hello)]);
-  expect(answers).toEqual([hello, hello]);
+  const responses = await Promise.all([connection.call('/s/m', hello), connection.call('/s/m', hello)]);
+  expect(responses).toEqual([hello, hello]);
   expect(sessions.size).toBe(1);
   const [session] = [...sessions] as [ServerHttp2Session];
   session.close();
@@ -115,7 +115,7 @@ test('a stream that is reset, an answer that is cut, and one that is too long ar
     stream.end(framed(hello).subarray(0, 7));
   });
   expect((await failureOf(cut.connection.call('/s/m', hello))).code).toBe('INTERNAL');
-  const long = await connectionTo((stream) => answerOk(stream, Buffer.alloc(17 * 1024 * 1024)));
+  const long = await connectionTo((stream) => responseOk(stream, Buffer.alloc(17 * 1024 * 1024)));
   const { code, message } = await failureOf(long.connection.call('/s/m', hello));
   expect(code).toBe('RESOURCE_EXHAUSTED');
   expect(message).toBe('Received message larger than max (17825792 vs 16777216)');
@@ -158,7 +158,7 @@ test('what accepts connections and says nothing has certainly not got the reques
 });
 
 test('calls go through the proxy of the environment', async () => {
-  const { endpoint } = await connectionTo((stream) => answerOk(stream, hello));
+  const { endpoint } = await connectionTo((stream) => responseOk(stream, hello));
   const asked: (string | undefined)[] = [];
   const proxy = createHttpServer();
   proxy.on('connect', ({ url }, client) => {
@@ -179,26 +179,26 @@ test('a token does not leave this machine in plain text', async () => {
   const server = createServer();
   server.on('stream', (stream, { authorization }) => {
     tokens.push(authorization);
-    answerOk(stream, hello);
+    responseOk(stream, hello);
   });
   const endpoint = await listening(server);
   const { port } = server.address() as AddressInfo;
   // It leads to this server as well, but does not look like it.
   const elsewhere = `0.0.0.0:${port}`;
-  const refused = {
+  const rejected = {
     code: 'UNAUTHENTICATED',
     message: expect.stringMatching(
       /^others could read the token on its way to 0\.0\.0\.0:\d+: connect with TLS/,
     ),
     sent: false,
   };
-  expect(await failureOf(connection(elsewhere, 5_000, 'secret').call('/s/m', hello))).toMatchObject(refused);
+  expect(await failureOf(connection(elsewhere, 5_000, 'secret').call('/s/m', hello))).toMatchObject(rejected);
   for (const near of [endpoint, `LocalHost:${port}`])
     expect(await connection(near, 5_000, 'secret').call('/s/m', hello)).toEqual(hello);
   expect(await connection(elsewhere).call('/s/m', hello)).toEqual(hello);
   vi.stubEnv('grpc_proxy', `http://${elsewhere}`);
   vi.stubEnv('no_grpc_proxy', 'none');
-  expect(await failureOf(connection(endpoint, 5_000, 'secret').call('/s/m', hello))).toMatchObject(refused);
+  expect(await failureOf(connection(endpoint, 5_000, 'secret').call('/s/m', hello))).toMatchObject(rejected);
   expect(tokens).toEqual(['Bearer secret', 'Bearer secret', undefined]);
 });
 
@@ -207,7 +207,7 @@ test('a call whose time was over before it was sent ends at once', async () => {
   const session = connectHttp2(`http://${await listening(server)}`);
   cleanups.push(() => session.destroy());
   const stream = session.request({ ':method': 'POST', ':path': '/silent' });
-  expect(await receiveAnswer(stream, AbortSignal.abort(), 'too late')).toEqual({
+  expect(await receiveResponse(stream, AbortSignal.abort(), 'too late')).toEqual({
     code: 'DEADLINE_EXCEEDED',
     message: 'too late',
   });

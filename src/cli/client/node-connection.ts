@@ -11,7 +11,7 @@ import { type HttpProxy, proxyOf } from './proxy.ts';
 import type { ClientTls } from './secure-socket.ts';
 import { secureFailureText, secureSocket } from './secure-socket.ts';
 import type { TokenSource } from './token-source.ts';
-import { type CallEnd, framed, receiveAnswer } from './unary-response.ts';
+import { type CallEnd, framed, receiveResponse } from './unary-response.ts';
 
 /** A call that ended without an answer. */
 export class CallError extends Error implements CallEnd {
@@ -39,7 +39,7 @@ export class CallError extends Error implements CallEnd {
 const windowBytes = 4 * 1024 * 1024;
 const connectMsMax = 20_000;
 /** How much longer than the deadline the client waits for the server's word on it. */
-const answerGraceMs = 250;
+const responseGraceMs = 250;
 
 /** Connects with the first call, and again with the next one after the connection has ended. */
 export class NodeConnection {
@@ -73,14 +73,14 @@ export class NodeConnection {
   /** Sends `request` to the method at `path`, and returns the bytes of the answer. Throws CallError. */
   async call(path: string, request: Uint8Array): Promise<Uint8Array> {
     // The server gives up a little before this, and says what it knows. The signal is for a server that does not.
-    const giveUp = AbortSignal.timeout(this.#timeoutMs + answerGraceMs);
+    const giveUp = AbortSignal.timeout(this.#timeoutMs + responseGraceMs);
     this.#session ??= this.#connect();
     const session = await this.#session;
     const stream = this.#open(session, path, { 'grpc-timeout': `${this.#timeoutMs}m` });
     stream.end(framed(request));
-    const answer = await receiveAnswer(stream, giveUp, `no answer within ${this.#timeoutMs} ms`);
-    if (answer instanceof Uint8Array) return answer;
-    throw new CallError(answer, { sent: answer.isRefused !== true, proxy: this.#proxy });
+    const response = await receiveResponse(stream, giveUp, `no answer within ${this.#timeoutMs} ms`);
+    if (response instanceof Uint8Array) return response;
+    throw new CallError(response, { sent: response.isRejected !== true, proxy: this.#proxy });
   }
 
   /** The same for a method that answers with a stream, which may go on for as long as it likes. Throws CallError. */
@@ -90,7 +90,7 @@ export class NodeConnection {
     const stream = this.#open(session, path);
     stream.end(framed(request));
     const end = yield* receiveMessages(stream, ends);
-    if (end !== undefined) throw new CallError(end, { sent: end.isRefused !== true, proxy: this.#proxy });
+    if (end !== undefined) throw new CallError(end, { sent: end.isRejected !== true, proxy: this.#proxy });
   }
 
   #open(
@@ -141,7 +141,7 @@ export class NodeConnection {
         settings: { enablePush: false, initialWindowSize: windowBytes },
       });
       session.once('close', forget).once('goaway', forget);
-      await firstSettings(session, socket, Math.min(this.#timeoutMs + answerGraceMs, connectMsMax));
+      await firstSettings(session, socket, Math.min(this.#timeoutMs + responseGraceMs, connectMsMax));
       session.setLocalWindowSize(windowBytes);
       return session;
     } catch (error) {

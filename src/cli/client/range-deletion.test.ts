@@ -17,15 +17,15 @@ test('delete without KEY needs a range, and KEY allows none', async () => {
 });
 
 test('without KEY, nothing that was meant for one key deletes many', async () => {
-  const refused = async (...args: string[]): Promise<string> => {
+  const rejected = async (...args: string[]): Promise<string> => {
     const { code, err } = await run(['delete', ...args]);
     expect(code).toBe(2);
     return err;
   };
-  expect(await refused('--group', 'g')).toContain('--whole-group');
-  expect(await refused('--group', 'g', '')).toContain('KEY is empty');
-  expect(await refused('--group', 'g', '--prefix', '')).toContain('--prefix is empty');
-  expect(await refused('--whole-group')).toContain('--group');
+  expect(await rejected('--group', 'g')).toContain('--whole-group');
+  expect(await rejected('--group', 'g', '')).toContain('KEY is empty');
+  expect(await rejected('--group', 'g', '--prefix', '')).toContain('--prefix is empty');
+  expect(await rejected('--whole-group')).toContain('--group');
   const options = [
     ['--context', 'eHh4'],
     ['--request-id', '0'.repeat(32)],
@@ -34,8 +34,8 @@ test('without KEY, nothing that was meant for one key deletes many', async () =>
     ['--level', 'all'],
   ];
   for (const [name = '', value = ''] of options)
-    expect(await refused('--prefix', 'k', name, value)).toContain(`${name} is for one key`);
-  expect(await refused('k', '--written-before', '2026-01-31T12:00:00Z')).toContain('choose one');
+    expect(await rejected('--prefix', 'k', name, value)).toContain(`${name} is for one key`);
+  expect(await rejected('k', '--written-before', '2026-01-31T12:00:00Z')).toContain('choose one');
 });
 
 test('what goes on with an interrupted dry run is a dry run', async () => {

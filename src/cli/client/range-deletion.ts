@@ -55,10 +55,10 @@ export async function deleteRange(
   try {
     while (now.state === State.STATE_RUNNING) {
       await new Promise((resolve) => setTimeout(resolve, lookMs));
-      const answer = await client.at(endpoint, true, (node) =>
+      const response = await client.at(endpoint, true, (node) =>
         node.call(OperationServiceDefinition, 'getOperation', id),
       );
-      now = answer.operation ?? now;
+      now = response.operation ?? now;
       const { progress: fraction, detail } = now;
       line.show(() => `${percentText(fraction)}  ${detail}`);
     }

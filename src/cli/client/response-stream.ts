@@ -1,7 +1,7 @@
 /** The messages that answer a gRPC call with a stream of answers, as they come in. */
 
 import { type ClientHttp2Stream, constants } from 'node:http2';
-import { ANSWER_BYTES_MAX, type CallEnd, endOfStream, type StreamHeaders } from './unary-response.ts';
+import { RESPONSE_BYTES_MAX, type CallEnd, endOfStream, type StreamHeaders } from './unary-response.ts';
 
 /** Flag of compression and length. */
 const prefixBytes = 5;
@@ -24,8 +24,8 @@ export class MessageReader {
     const length = first.readUInt32BE(1);
     // Nobody asked for compression.
     if (first[0] !== 0) throw new Error('a message of the server is compressed');
-    if (length > ANSWER_BYTES_MAX)
-      throw new Error(`Received message larger than max (${length} vs ${ANSWER_BYTES_MAX})`);
+    if (length > RESPONSE_BYTES_MAX)
+      throw new Error(`Received message larger than max (${length} vs ${RESPONSE_BYTES_MAX})`);
     const end = prefixBytes + length;
     if (this.#length < end) return undefined;
     if (first.length < end) this.#join();

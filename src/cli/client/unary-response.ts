@@ -11,11 +11,11 @@ export interface CallEnd {
   /** The bytes of a `google.rpc.Status`, where the server sent one. */
   readonly status?: Uint8Array | undefined;
   /** The server did not look at the request. */
-  readonly isRefused?: true;
+  readonly isRejected?: true;
 }
 
 /** Answers larger than gRPC's 4 MiB: a key may hold 8 MiB of siblings. */
-export const ANSWER_BYTES_MAX: number = 16 * 1024 * 1024;
+export const RESPONSE_BYTES_MAX: number = 16 * 1024 * 1024;
 /** Flag of compression and length. */
 const prefixBytes = 5;
 
@@ -44,7 +44,7 @@ export function framed(message: Uint8Array): Uint8Array {
 }
 
 /** The message that answers the call on `stream`, or how the call ended. `giveUp` cancels it, and it ends with `tooLate`. */
-export function receiveAnswer(
+export function receiveResponse(
   stream: ClientHttp2Stream,
   giveUp: AbortSignal,
   tooLate: string,
@@ -73,7 +73,7 @@ export function receiveAnswer(
     stream.on('data', (chunk: Buffer) => {
       chunks.push(chunk);
       length += chunk.length;
-      if (length > prefixBytes + ANSWER_BYTES_MAX) cancel(tooLarge(Buffer.concat(chunks)));
+      if (length > prefixBytes + RESPONSE_BYTES_MAX) cancel(tooLarge(Buffer.concat(chunks)));
     });
     stream.on('error', (broken) => {
       error = broken;
@@ -110,7 +110,7 @@ function brokenOff(
 ): CallEnd {
   // RFC 9113, 8.7: the server has processed nothing of such a stream.
   if (rstCode === constants.NGHTTP2_REFUSED_STREAM)
-    return { code: 'UNAVAILABLE', message: 'the server takes no more calls', isRefused: true };
+    return { code: 'UNAVAILABLE', message: 'the server takes no more calls', isRejected: true };
   if (session?.closed !== false)
     return { code: 'UNAVAILABLE', message: error?.message ?? 'Connection dropped' };
   const code = codeOfReset.get(rstCode ?? 0) ?? 'INTERNAL';
@@ -118,7 +118,7 @@ function brokenOff(
 }
 
 function tooLarge(start: Buffer): CallEnd {
-  const message = `Received message larger than max (${start.readUInt32BE(1)} vs ${ANSWER_BYTES_MAX})`;
+  const message = `Received message larger than max (${start.readUInt32BE(1)} vs ${RESPONSE_BYTES_MAX})`;
   return { code: 'RESOURCE_EXHAUSTED', message };
 }
 

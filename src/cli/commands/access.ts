@@ -67,11 +67,11 @@ function addShowCommand(access: Command, context: CommandContext): void {
       .description('show the access mode, roles, identities and quotas'),
   ).action((flags: ConnectionFlags) =>
     runClientCommand(context, flags, async (client) => {
-      const answer = await currentAccess(client);
+      const response = await currentAccess(client);
       terminal.out(
         flags.json === true
-          ? `${JSON.stringify(accessJson(answer))}\n`
-          : accessText(answer, lineColumns(terminal)),
+          ? `${JSON.stringify(accessJson(response))}\n`
+          : accessText(response, lineColumns(terminal)),
       );
       return { exit: CLIENT_EXIT.ok };
     }),
@@ -83,16 +83,16 @@ function addWhoAmICommand(access: Command, context: CommandContext): void {
   addConnectionOptions(access.command('whoami').description('show your identity and roles')).action(
     (flags: ConnectionFlags) =>
       runClientCommand(context, flags, async (client) => {
-        const answer = await client.read((node) => node.call(AccessServiceDefinition, 'whoAmI', {}));
-        const { identity, roles, problem } = answer;
-        const mode = modeText(answer.mode);
+        const response = await client.read((node) => node.call(AccessServiceDefinition, 'whoAmI', {}));
+        const { identity, roles, problem } = response;
+        const mode = modeText(response.mode);
         if (flags.json === true) terminal.out(`${JSON.stringify({ identity, roles, mode, problem })}\n`);
         else {
           const who =
             identity === ''
               ? problem || 'the cluster does not authenticate callers'
               : `${identity}: ${roles.join(', ') || 'no roles'}`;
-          terminal.out(`${who}\n${modeSentence(answer.mode)}\n`);
+          terminal.out(`${who}\n${modeSentence(response.mode)}\n`);
         }
         const isTokenRejected = client.tokenSource !== undefined && problem !== '';
         return { exit: isTokenRejected ? CLIENT_EXIT.failed : CLIENT_EXIT.ok };

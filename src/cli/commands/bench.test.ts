@@ -6,7 +6,7 @@ import { ErrorReason } from '../../gen/kindred/v1/types.ts';
 const { node, run } = useScriptedNode();
 
 test('bench measures calls and pipelines', async () => {
-  node.answers.get = () => found('hi');
+  node.responses.get = () => found('hi');
   const unary = (await run(['bench', '--duration', '200ms', '--concurrency', '4', '--json'])).json();
   expect(unary).toMatchObject({
     results: [

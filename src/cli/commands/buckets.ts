@@ -45,9 +45,9 @@ async function allBuckets(client: ClusterClient): Promise<Bucket[]> {
   let pageToken = '';
   for (let page = 0; page < PAGES_MAX; page++) {
     const request = { pageSize: 0, pageToken };
-    const answer = await client.read((node) => node.call(BucketServiceDefinition, 'listBuckets', request));
-    buckets.push(...answer.buckets);
-    pageToken = answer.nextPageToken;
+    const response = await client.read((node) => node.call(BucketServiceDefinition, 'listBuckets', request));
+    buckets.push(...response.buckets);
+    pageToken = response.nextPageToken;
     if (pageToken === '') break;
   }
   return buckets;

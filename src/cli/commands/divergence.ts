@@ -5,7 +5,7 @@ import {
   DiagnosticServiceDefinition,
   type MeasureDivergenceResponse,
 } from '../../gen/kindred/v1/diagnostic.ts';
-import { addNodeOption, askNodes, clusterNodes, type NodeAnswer } from '../client/cluster-nodes.ts';
+import { addNodeOption, askNodes, clusterNodes, type NodeResponse } from '../client/cluster-nodes.ts';
 import { formatDurationMs } from '../output/duration-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
@@ -43,57 +43,57 @@ export function addDivergenceCommand(program: Command, context: CommandContext):
       await runClientCommand(context, flags, async (client) => {
         const nodes = await clusterNodes(client, flags.node);
         const request = { bucket: bucket ?? '', sampleKeys: flags.sample };
-        const answers = await askNodes(client, nodes, (node) =>
+        const responses = await askNodes(client, nodes, (node) =>
           node.call(DiagnosticServiceDefinition, 'measureDivergence', request),
         );
-        const wrong = answers.find(
+        const wrong = responses.find(
           (one) => one.kind === 'failure' && one.failure.reason === 'BUCKET_UNKNOWN',
         );
         if (wrong?.kind === 'failure') throw wrong.failure;
         terminal.out(
           flags.json === true
-            ? `${JSON.stringify({ nodes: answers.map(answerJson) })}\n`
-            : divergenceText(answers),
+            ? `${JSON.stringify({ nodes: responses.map(responseJson) })}\n`
+            : divergenceText(responses),
         );
         // A script that waits until no key differs must not stop while some keys could not be compared.
-        const all = answers.every((one) => one.kind === 'answer' && one.answer.unknown === 0);
+        const all = responses.every((one) => one.kind === 'answer' && one.response.unknown === 0);
         return { exit: all ? CLIENT_EXIT.ok : CLIENT_EXIT.failed };
       });
     });
 }
 
-type Answers = readonly NodeAnswer<MeasureDivergenceResponse>[];
+type Responses = readonly NodeResponse<MeasureDivergenceResponse>[];
 
-function divergenceText(answers: Answers): string {
-  const rows = answers.map((one) => {
+function divergenceText(responses: Responses): string {
+  const rows = responses.map((one) => {
     if (one.kind === 'failure') return [one.node.id, '-', '-', '-', '-'];
-    const { answer } = one;
-    const oldest = oldestMs(answer);
+    const { response } = one;
+    const oldest = oldestMs(response);
     return [
       one.node.id,
-      String(answer.sampled),
-      String(answer.divergent),
-      String(answer.unknown),
+      String(response.sampled),
+      String(response.divergent),
+      String(response.unknown),
       oldest === null ? '-' : formatDurationMs(oldest),
     ];
   });
-  const notes = answers.flatMap((one) =>
+  const notes = responses.flatMap((one) =>
     one.kind === 'failure' ? [`${one.node.id}: does not answer here: ${one.failure.message}\n`] : [],
   );
   return [
     plainTable(['node', 'compared', 'differ', 'unknown', 'oldest write missed'], rows),
-    `${summary(answers.flatMap((one) => (one.kind === 'answer' ? [one.answer] : [])))}\n`,
+    `${summary(responses.flatMap((one) => (one.kind === 'answer' ? [one.response] : [])))}\n`,
     ...notes,
   ].join('');
 }
 
 /** One sentence. Beside the keys that differ it always tells how many could not be compared. */
-function summary(answers: readonly MeasureDivergenceResponse[]): string {
-  const total = (count: (answer: MeasureDivergenceResponse) => number): number =>
-    answers.reduce((sum, answer) => sum + count(answer), 0);
-  const sampled = total((answer) => answer.sampled);
-  const divergent = total((answer) => answer.divergent);
-  const unknown = total((answer) => answer.unknown);
+function summary(responses: readonly MeasureDivergenceResponse[]): string {
+  const total = (count: (response: MeasureDivergenceResponse) => number): number =>
+    responses.reduce((sum, response) => sum + count(response), 0);
+  const sampled = total((response) => response.sampled);
+  const divergent = total((response) => response.divergent);
+  const unknown = total((response) => response.unknown);
   const share = sampled === 0 ? 0 : (divergent / sampled) * 100;
   const shareText = share.toFixed(share > 0 && share < 0.1 ? 3 : 1);
   const known =
@@ -101,22 +101,22 @@ function summary(answers: readonly MeasureDivergenceResponse[]): string {
       ? 'no keys, sampled on each node, were compared'
       : `of ${sampled} keys, sampled on each node, ${divergent} differ (${shareText} %)`;
   if (unknown === 0) return known;
-  const silent = [...new Set(answers.flatMap((answer) => answer.unansweredBy))].sort();
+  const silent = [...new Set(responses.flatMap((response) => response.unansweredBy))].sort();
   const why =
     silent.length === 0 ? 'for want of an answer in time' : `because ${silent.join(', ')} did not answer`;
   return `${known}; ${unknown} could not be compared ${why}`;
 }
 
-function answerJson(one: Answers[number]) {
+function responseJson(one: Responses[number]) {
   if (one.kind === 'failure') return { node: one.node.id, error: one.failure.message };
-  const { sampled, divergent, unknown, unansweredBy } = one.answer;
+  const { sampled, divergent, unknown, unansweredBy } = one.response;
   return {
     node: one.node.id,
     sampled,
     divergent,
     unknown,
     unansweredBy,
-    oldestDivergenceMs: oldestMs(one.answer),
+    oldestDivergenceMs: oldestMs(one.response),
     error: null,
   };
 }

@@ -13,7 +13,7 @@ import { ConflictMode, ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
 const { node, run } = useScriptedNode();
 
 test('get gives a pipe the exact bytes, and options reach the server', async () => {
-  node.answers.get = () => found('red\u0007');
+  node.responses.get = () => found('red\u0007');
   const result = await run([
     'get',
     'k',
@@ -42,16 +42,16 @@ test('get gives a pipe the exact bytes, and options reach the server', async () 
 });
 
 test('get gives a terminal a line, and no control characters', async () => {
-  node.answers.get = () => found('red');
+  node.responses.get = () => found('red');
   expect((await run(['get', 'k'], { terminal: true })).out).toBe('red\n');
-  node.answers.get = () => found('\u001b[2J');
+  node.responses.get = () => found('\u001b[2J');
   const result = await run(['get', 'k'], { terminal: true });
   expect(result.out).toBe('G1sySg==\n');
   expect(result.err).toContain('4 bytes shown as base64');
 });
 
 test('keys and values in base64 and hex', async () => {
-  node.answers.get = () => found('hi');
+  node.responses.get = () => found('hi');
   expect((await run(['get', 'aGk=', '--base64'])).out).toBe('aGk=\n');
   expect((await run(['get', '6869', '--hex'])).out).toBe('6869\n');
   expect(node.asked.gets.map((request) => request.key?.key)).toEqual([bytes('hi'), bytes('hi')]);
@@ -60,11 +60,11 @@ test('keys and values in base64 and hex', async () => {
 });
 
 test('absent is exit code 4, a conflict 5 with all siblings and the context', async () => {
-  node.answers.get = () => ({ state: GetResponse_State.STATE_ABSENT, context: CONTEXT });
+  node.responses.get = () => ({ state: GetResponse_State.STATE_ABSENT, context: CONTEXT });
   const absent = await run(['get', 'k', '-v']);
   expect([absent.code, absent.out]).toEqual([4, '']);
   expect(absent.err).toContain(CONTEXT_TEXT);
-  node.answers.get = raced;
+  node.responses.get = raced;
   const conflict = await run(['get', 'k']);
   expect(conflict.code).toBe(5);
   for (const part of [
@@ -81,7 +81,7 @@ test('absent is exit code 4, a conflict 5 with all siblings and the context', as
 });
 
 test('the JSON of get is stable', async () => {
-  node.answers.get = () => ({
+  node.responses.get = () => ({
     ...found('hi'),
     report: {
       achieved: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM,
@@ -123,7 +123,7 @@ test('the JSON of get is stable', async () => {
 });
 
 test('siblings stand side by side where there is room, else one below the other', async () => {
-  node.answers.get = raced;
+  node.responses.get = raced;
   const wide = (await run(['get', 'k'], { columns: 100 })).out.split('\n');
   expect(wide.some((line) => line.includes('1111aa:1:1') && line.includes('2222bb:1:1'))).toBe(true);
   const narrow = (await run(['get', 'k'], { columns: 45 })).out.split('\n');
@@ -155,7 +155,7 @@ test('inspect and locate', async () => {
 });
 
 test('the command that a conflict suggests can be pasted', async () => {
-  node.answers.get = raced;
+  node.responses.get = raced;
   const { err } = await run(['get', "ann's cart", '--bucket', 'carts', '-e', node.endpoint]);
   expect(err).toContain(`kindred resolve 'ann'\\''s cart' --bucket carts --endpoint ${node.endpoint}\n`);
 });

@@ -54,10 +54,10 @@ export function addGetCommand(program: Command, context: CommandContext): void {
         async (client) => {
           const key = keyOf(keyText, flags);
           const request = { key, options: readOptionsOf(flags) };
-          const answer = await client.read((node) => node.call(KeyValueServiceDefinition, 'get', request));
-          if (flags.json === true) terminal.out(`${JSON.stringify(getJson(key, answer))}\n`);
-          else await printGet(terminal, keyText, flags, answer);
-          return { exit: GET_EXIT[stateText(answer.state)] };
+          const response = await client.read((node) => node.call(KeyValueServiceDefinition, 'get', request));
+          if (flags.json === true) terminal.out(`${JSON.stringify(getJson(key, response))}\n`);
+          else await printGet(terminal, keyText, flags, response);
+          return { exit: GET_EXIT[stateText(response.state)] };
         },
         { key: keyText },
       );
@@ -75,11 +75,11 @@ async function printGet(
   terminal: Terminal,
   keyText: string,
   flags: ReadFlags & { verbose?: boolean },
-  answer: GetResponse,
+  response: GetResponse,
 ): Promise<void> {
-  const state = stateText(answer.state);
-  const [version] = answer.versions;
-  const names = new ReplicaNames(dotsOf(answer.versions));
+  const state = stateText(response.state);
+  const [version] = response.versions;
+  const names = new ReplicaNames(dotsOf(response.versions));
   switch (state) {
     case 'found':
       if (version?.body?.$case === 'merged') terminal.out(`${mergedLines(version.body.value).join('\n')}\n`);
@@ -90,10 +90,10 @@ async function printGet(
       break;
     case 'conflict':
       // Loaded only now, because most answers have no table.
-      terminal.out((await import('../output/table.ts')).siblingTable(answer.versions, terminal));
+      terminal.out((await import('../output/table.ts')).siblingTable(response.versions, terminal));
       terminal.err(
-        `conflict: ${answer.versions.length} versions raced. Choose or merge: ${keyCommand('resolve', keyText, flags)}\n` +
-          `or put the result yourself, with --context ${toBase64Url(answer.context)}\n`,
+        `conflict: ${response.versions.length} versions raced. Choose or merge: ${keyCommand('resolve', keyText, flags)}\n` +
+          `or put the result yourself, with --context ${toBase64Url(response.context)}\n`,
       );
       break;
     case 'unknown':
@@ -112,9 +112,9 @@ async function printGet(
     if (version.writtenAt !== undefined) terminal.err(`written  ${timestampText(version.writtenAt)}\n`);
     if (version.expireTime !== undefined) terminal.err(`expires  ${timestampText(version.expireTime)}\n`);
   }
-  terminal.err(`context  ${toBase64Url(answer.context)}\n`);
-  if (answer.revision !== undefined) terminal.err(`revision ${answer.revision}\n`);
-  if (answer.report !== undefined) terminal.err(`read     ${readReportText(answer.report)}\n`);
+  terminal.err(`context  ${toBase64Url(response.context)}\n`);
+  if (response.revision !== undefined) terminal.err(`revision ${response.revision}\n`);
+  if (response.report !== undefined) terminal.err(`read     ${readReportText(response.report)}\n`);
 }
 
 /** A pipe gets the exact bytes. A terminal gets a line, and never control characters from someone else's value. */

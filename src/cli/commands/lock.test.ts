@@ -14,7 +14,7 @@ const taken = () => ({ applied: true, revision: 7 });
 const endless = program('setInterval(() => {}, 1000)');
 
 test('the command runs with the token of the lock, and its exit code is passed on', async () => {
-  node.answers.put = taken;
+  node.responses.put = taken;
   const { code, err } = await run([
     'lock',
     'reports',
@@ -35,14 +35,14 @@ test('the command runs with the token of the lock, and its exit code is passed o
 
 test('the lock is taken and prolonged with the same token', async () => {
   // An answer that is repeated may be old, so the lock is prolonged at once.
-  node.answers.put = () => ({ ...taken(), report: WriteReport.create({ replayed: true }) });
-  node.answers.touch = () => ({ applied: true });
+  node.responses.put = () => ({ ...taken(), report: WriteReport.create({ replayed: true }) });
+  node.responses.touch = () => ({ applied: true });
   await run(['lock', 'reports', '--token', 'kindred_secret', ...program('')]);
   expect(node.asked.tokens).toEqual(['Bearer kindred_secret', 'Bearer kindred_secret']);
 });
 
 test('a command that a signal ends, and one that cannot run, end as in a shell', async () => {
-  node.answers.put = taken;
+  node.responses.put = taken;
   expect((await run(['lock', 'a', ...program('process.kill(process.pid)')])).code).toBe(143);
   const missing = await run(['lock', 'a', '--', '/no/such/program']);
   expect(missing.code).toBe(127);
@@ -51,19 +51,19 @@ test('a command that a signal ends, and one that cannot run, end as in a shell',
 });
 
 test('it waits for others, and says who holds the lock when it gives up', async () => {
-  node.answers.put = () => ({ applied: false, revision: 7, current: found('web-3 4711') as never });
+  node.responses.put = () => ({ applied: false, revision: 7, current: found('web-3 4711') as never });
   const late = await run(['lock', 'reports', '--wait', '500ms', ...program('')]);
   expect(late.code).toBe(1);
   expect(late.err).toContain('the lock reports is held by web-3 4711');
   expect(node.asked.puts.length).toBeGreaterThan(1);
   node.reset();
-  node.answers.put = () => (node.asked.puts.length < 3 ? { applied: false } : taken());
+  node.responses.put = () => (node.asked.puts.length < 3 ? { applied: false } : taken());
   expect((await run(['lock', 'reports', ...program('')])).code).toBe(0);
 });
 
 test('the command is stopped when the lock is lost', async () => {
-  node.answers.put = taken;
-  node.answers.touch = () => ({ applied: false });
+  node.responses.put = taken;
+  node.responses.touch = () => ({ applied: false });
   const { code, err } = await run(['lock', 'reports', '--ttl', '4s', ...endless]);
   expect(code).toBe(143);
   expect(err).toContain('the lock is lost, so');
@@ -71,8 +71,8 @@ test('the command is stopped when the lock is lost', async () => {
 });
 
 test('a time that is no multiple of ten milliseconds is prolonged like any other', async () => {
-  node.answers.put = taken;
-  node.answers.touch = () => ({ applied: true });
+  node.responses.put = taken;
+  node.responses.touch = () => ({ applied: true });
   expect(await run(['lock', 'a', '--ttl', '5234ms', ...program('setTimeout(() => {}, 2000)')])).toMatchObject(
     {
       code: 0,
@@ -83,16 +83,16 @@ test('a time that is no multiple of ten milliseconds is prolonged like any other
 });
 
 test('a lease that is longer than any timer is not lost', async () => {
-  node.answers.put = taken;
+  node.responses.put = taken;
   expect(await run(['lock', 'a', '--ttl', '100d', ...program('')])).toMatchObject({ code: 0, err: '' });
   expect(node.asked.touches).toEqual([]);
 });
 
 test('so is what it has started, though it does not want to', async () => {
-  node.answers.put = taken;
+  node.responses.put = taken;
   const folder = mkdtempSync(join(tmpdir(), 'kindred-lock-'));
   const file = join(folder, 'pid');
-  node.answers.touch = () => ({ applied: !existsSync(file) });
+  node.responses.touch = () => ({ applied: !existsSync(file) });
   const stubborn = `process.on('SIGTERM', () => {}); require('fs').writeFileSync(${JSON.stringify(file)}, String(process.pid)); setInterval(() => {}, 1000)`;
   const starts = `require('child_process').spawn(process.execPath, ['--eval', ${JSON.stringify(stubborn)}]); setInterval(() => {}, 1000)`;
   await run(['lock', 'reports', '--ttl', '2s', ...program(starts)]);
@@ -104,8 +104,8 @@ test('so is what it has started, though it does not want to', async () => {
 });
 
 test('and before others can have it, when no node prolongs it', async () => {
-  node.answers.put = taken;
-  node.answers.touch = () => {
+  node.responses.put = taken;
+  node.responses.touch = () => {
     throw new ServerError(Code.UNAVAILABLE, 'this node cannot');
   };
   const begunMs = performance.now();
@@ -116,7 +116,7 @@ test('and before others can have it, when no node prolongs it', async () => {
 });
 
 test('a command that ends well after the lock was lost has failed', async () => {
-  node.answers.put = () => {
+  node.responses.put = () => {
     node.failure = failureOf(Code.FAILED_PRECONDITION, 'written since', {
       reason: ErrorReason.ERROR_REASON_CONFLICT,
       writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
@@ -129,7 +129,7 @@ test('a command that ends well after the lock was lost has failed', async () => 
 });
 
 test('the waiter retries transient failures, and recognizes a lock that it acquired without a response', async () => {
-  node.answers.put = () => {
+  node.responses.put = () => {
     if (node.asked.puts.length === 1) return { applied: false };
     if (node.asked.puts.length < 4) throw new ServerError(Code.UNAVAILABLE, 'the node is restarting');
     return taken();

@@ -15,7 +15,7 @@ import {
   askNodes,
   type ClusterNode,
   clusterNodes,
-  type NodeAnswer,
+  type NodeResponse,
 } from '../client/cluster-nodes.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { Interrupt } from '../interrupt.ts';
@@ -104,17 +104,17 @@ async function start(
     dryRun: flags.dryRun === true,
     bytesPerSecondMax: flags.bytesPerSecond ?? 0,
   };
-  const answers = await askNodes(client, nodes, (node) =>
+  const responses = await askNodes(client, nodes, (node) =>
     node.call(OperationServiceDefinition, 'startRepair', request),
   );
   // Every node refuses a wrong command, so one refusal says all.
-  const refused = answers.find((one) => one.kind === 'failure' && isOfTheCommand(one));
-  if (refused?.kind === 'failure') throw refused.failure;
+  const rejected = responses.find((one) => one.kind === 'failure' && isOfTheCommand(one));
+  if (rejected?.kind === 'failure') throw rejected.failure;
   const running = await Promise.all(
-    answers.map(async (one): Promise<NodeRepair> => {
+    responses.map(async (one): Promise<NodeRepair> => {
       const { node } = one;
       if (one.kind === 'answer') {
-        return { node, operation: one.answer.operation, attached: false, error: undefined };
+        return { node, operation: one.response.operation, attached: false, error: undefined };
       }
       const error = one.failure.message;
       if (one.failure.code !== 'FAILED_PRECONDITION')
@@ -124,7 +124,7 @@ async function start(
       );
       const already =
         listed?.kind === 'answer'
-          ? listed.answer.operations.find(({ kind }) => kind === 'repair')
+          ? listed.response.operations.find(({ kind }) => kind === 'repair')
           : undefined;
       // Waits only for a repair of the same kind: a dry run repairs nothing, and a repair of one bucket leaves out the others.
       if (already === undefined || already.dryRun !== request.dryRun || already.bucket !== request.bucket) {
@@ -136,8 +136,8 @@ async function start(
   return running;
 }
 
-function isOfTheCommand(answer: NodeAnswer<unknown>): boolean {
-  return answer.kind === 'failure' && ['BUCKET_UNKNOWN', 'INVALID_REQUEST'].includes(answer.failure.reason);
+function isOfTheCommand(response: NodeResponse<unknown>): boolean {
+  return response.kind === 'failure' && ['BUCKET_UNKNOWN', 'INVALID_REQUEST'].includes(response.failure.reason);
 }
 
 function tellStarted(repairs: readonly NodeRepair[], flags: RepairFlags, terminal: Terminal): number {
@@ -210,11 +210,11 @@ function endedWell({ operation, error }: NodeRepair): boolean {
 async function look(client: ClusterClient, repair: NodeRepair): Promise<NodeRepair> {
   if (!isRunning(repair)) return repair;
   const id = repair.operation?.id ?? '';
-  const [answer] = await askNodes(client, [repair.node], (node) =>
+  const [response] = await askNodes(client, [repair.node], (node) =>
     node.call(OperationServiceDefinition, 'getOperation', { id }),
   );
-  if (answer?.kind === 'answer') return { ...repair, operation: answer.answer.operation };
-  return { ...repair, error: answer?.failure.message ?? 'no answer' };
+  if (response?.kind === 'answer') return { ...repair, operation: response.response.operation };
+  return { ...repair, error: response?.failure.message ?? 'no answer' };
 }
 
 async function cancel(client: ClusterClient, repairs: readonly NodeRepair[]): Promise<void> {
@@ -233,18 +233,18 @@ async function cancelAll(
   flags: RepairFlags,
   terminal: Terminal,
 ): Promise<number> {
-  const answers = await askNodes(client, nodes, async (node) => {
+  const responses = await askNodes(client, nodes, async (node) => {
     const { operations } = await node.call(OperationServiceDefinition, 'listOperations', {
       runningOnly: true,
     });
     const running = operations.filter(({ kind }) => kind === 'repair');
     const stopped = running.map(({ id }) => node.call(OperationServiceDefinition, 'cancelOperation', { id }));
-    return (await Promise.all(stopped)).flatMap((answer) => answer.operation ?? []);
+    return (await Promise.all(stopped)).flatMap((response) => response.operation ?? []);
   });
-  const repairs = answers.map(
+  const repairs = responses.map(
     (one): NodeRepair => ({
       node: one.node,
-      operation: one.kind === 'answer' ? one.answer[0] : undefined,
+      operation: one.kind === 'answer' ? one.response[0] : undefined,
       attached: true,
       error: one.kind === 'failure' ? one.failure.message : undefined,
     }),

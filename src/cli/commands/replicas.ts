@@ -24,13 +24,13 @@ export function addReplicaCommands(program: Command, context: CommandContext): v
       flags,
       async (client) => {
         const key = keyOf(keyText, flags);
-        const answer = await client.read((node) =>
+        const response = await client.read((node) =>
           node.call(DiagnosticServiceDefinition, 'inspectKey', { key, includeData: true }),
         );
         terminal.out(
           flags.json === true
-            ? `${JSON.stringify(inspectJson(key, answer))}\n`
-            : inspectText(answer, terminal),
+            ? `${JSON.stringify(inspectJson(key, response))}\n`
+            : inspectText(response, terminal),
         );
         return { exit: CLIENT_EXIT.ok };
       },
@@ -46,24 +46,24 @@ export function addReplicaCommands(program: Command, context: CommandContext): v
       flags,
       async (client) => {
         const key = keyOf(keyText, flags);
-        const answer = await client.read((node) => node.call(TopologyServiceDefinition, 'locate', { key }));
-        const places = answer.replicas.map((place) => ({
+        const response = await client.read((node) => node.call(TopologyServiceDefinition, 'locate', { key }));
+        const places = response.replicas.map((place) => ({
           node: place.nodeId,
           home: place.home,
           state: nodeStateText(place.state),
         }));
         if (flags.json === true) {
-          const { token, topologyEpoch: layoutVersion } = answer;
+          const { token, topologyEpoch: layoutVersion } = response;
           terminal.out(`${JSON.stringify({ key: keyJson(key), token, layoutVersion, replicas: places })}\n`);
         } else {
-          terminal.out(`token ${answer.token}, layout ${answer.topologyEpoch}\n`);
+          terminal.out(`token ${response.token}, layout ${response.topologyEpoch}\n`);
           terminal.out(
             plainTable(
               ['#', 'node', 'role', 'state'],
-              places.map(({ node, home, state }, index) => [
+              places.map(({ node, home: replica, state }, index) => [
                 String(index + 1),
                 node,
-                home ? 'replica' : 'stands in',
+                replica ? 'replica' : 'stands in',
                 state,
               ]),
             ),
@@ -76,11 +76,11 @@ export function addReplicaCommands(program: Command, context: CommandContext): v
   });
 }
 
-function inspectJson(key: Key, answer: InspectKeyResponse): object {
+function inspectJson(key: Key, response: InspectKeyResponse): object {
   return {
     key: keyJson(key),
-    explanation: answer.explanation,
-    replicas: answer.replicas.map((view) => ({
+    explanation: response.explanation,
+    replicas: response.replicas.map((view) => ({
       node: view.nodeId,
       home: view.home,
       state: nodeStateText(view.state),
@@ -90,18 +90,18 @@ function inspectJson(key: Key, answer: InspectKeyResponse): object {
       damaged: view.damaged,
       error: view.error === undefined ? null : view.error.message,
     })),
-    merged: answer.merged.map(versionJson),
+    merged: response.merged.map(versionJson),
   };
 }
 
-function inspectText(answer: InspectKeyResponse, terminal: Terminal): string {
+function inspectText(response: InspectKeyResponse, terminal: Terminal): string {
   const names = new ReplicaNames(
-    dotsOf([...answer.merged, ...answer.replicas.flatMap((view) => view.versions)]),
+    dotsOf([...response.merged, ...response.replicas.flatMap((view) => view.versions)]),
   );
-  const rows = answer.replicas.flatMap((view) => {
+  const rows = response.replicas.flatMap((view) => {
     const state = view.damaged ? 'DAMAGED' : nodeStateText(view.state);
     const head = [view.nodeId, view.home ? 'replica' : 'stands in', state, String(view.storedBytes)];
-    if (view.error !== undefined) return [[...head, noAnswerText(view.error.message), '']];
+    if (view.error !== undefined) return [[...head, noResponseText(view.error.message), '']];
     if (view.versions.length === 0) return [[...head, view.storedBytes === 0 ? 'nothing' : 'no version', '']];
     return view.versions.map((version, index) => [
       ...(index === 0 ? head : ['', '', '', '']),
@@ -109,18 +109,18 @@ function inspectText(answer: InspectKeyResponse, terminal: Terminal): string {
       bodyPreview(version, previewLength(terminal, 40)),
     ]);
   });
-  const merged = answer.merged.map(
+  const merged = response.merged.map(
     (version) => `  ${names.dot(version.dot)}  ${bodyPreview(version, previewLength(terminal, 60))}`,
   );
   return [
     plainTable(['node', 'role', 'state', 'bytes', 'dot', 'value'], rows),
     merged.length === 0 ? 'merged: nothing\n' : `merged:\n${merged.join('\n')}\n`,
-    `${answer.explanation}\n`,
+    `${response.explanation}\n`,
   ].join('');
 }
 
 /** Why a replica is missing from the picture, for people: the server names the state of the call. */
-function noAnswerText(message: string): string {
+function noResponseText(message: string): string {
   if (/not-sent/.test(message)) return 'no answer: it cannot be reached';
   if (/timed-out/.test(message)) return 'no answer: it did not answer in time';
   if (/\blost\b/.test(message)) return 'no answer: the connection broke';

@@ -22,7 +22,7 @@ test('resolve picks, puts with the context of what it showed, and keeps the expi
     ['union', 'milk\nbread and butter\neggs\n'],
   ] as const) {
     node.asked.puts = [];
-    node.answers.get = (request) => (request.options?.minContext.length ? found(value) : raced());
+    node.responses.get = (request) => (request.options?.minContext.length ? found(value) : raced());
     const result = await run(['resolve', 'k', '--pick', rule]);
     expect([result.code, result.out]).toEqual([0, `${CONTEXT_TEXT}\n`]);
     expect(node.asked.puts[0]?.value?.data).toEqual(bytes(value));
@@ -32,7 +32,7 @@ test('resolve picks, puts with the context of what it showed, and keeps the expi
 });
 
 test('resolve chooses by number, and through the editor', async () => {
-  node.answers.get = (request) => (request.options?.minContext.length ? found('x') : raced());
+  node.responses.get = (request) => (request.options?.minContext.length ? found('x') : raced());
   expect((await run(['resolve', 'k', '--choose', '2'])).code).toBe(0);
   expect((await run(['resolve', 'k', '--choose', '3'])).err).toContain('there is no version [3]');
   const keep = await run(['resolve', 'k', '--edit'], { environment: { EDITOR: 'true' } });
@@ -56,7 +56,7 @@ test('resolve chooses by number, and through the editor', async () => {
 });
 
 test('resolve stores an empty result when that is wanted', async () => {
-  node.answers.get = (request) => (request.options?.minContext.length ? found('') : raced());
+  node.responses.get = (request) => (request.options?.minContext.length ? found('') : raced());
   const args = ['resolve', 'k', '--edit', '--allow-empty'];
   expect((await run(args, { environment: { EDITOR: 'truncate -s 0' } })).code).toBe(0);
   expect(node.asked.puts[0]?.value?.data).toHaveLength(0);
@@ -69,7 +69,7 @@ test('resolve carries a chosen deletion out; latest is a deletion only where the
   });
   const withDeletion = { ...raced(), versions: [...(raced().versions ?? []), deletion] };
   const absent = { state: GetResponse_State.STATE_ABSENT, context: CONTEXT };
-  node.answers.get = (request) => (request.options?.minContext.length ? absent : withDeletion);
+  node.responses.get = (request) => (request.options?.minContext.length ? absent : withDeletion);
   const chosen = await run(['resolve', 'k', '--choose', '3', '--json']);
   expect(chosen.code).toBe(0);
   expect(chosen.json()).toMatchObject({ resolved: true, state: 'absent', superseded: 3 });
@@ -77,7 +77,7 @@ test('resolve carries a chosen deletion out; latest is a deletion only where the
   expect(node.asked.deletes[0]?.options?.requestId).toHaveLength(16);
   await run(['resolve', 'k', '--pick', 'latest']);
   expect(node.asked.puts[0]?.value?.data).toEqual(bytes('milk\neggs\n'));
-  node.answers.get = (request) =>
+  node.responses.get = (request) =>
     request.options?.minContext.length ? absent : { ...withDeletion, versions: [deletion, deletion] };
   for (const rule of ['latest', 'largest', 'union']) {
     expect((await run(['resolve', 'k', '--pick', rule])).err).toContain('the key is deleted');
@@ -86,7 +86,7 @@ test('resolve carries a chosen deletion out; latest is a deletion only where the
 });
 
 test('resolve changes nothing unasked, and has nothing to do without siblings', async () => {
-  node.answers.get = raced;
+  node.responses.get = raced;
   const result = await run(['resolve', 'k']);
   expect(result.code).toBe(5);
   expect(result.out).toContain('[2]');
@@ -99,13 +99,13 @@ test('resolve changes nothing unasked, and has nothing to do without siblings', 
     const left = await run(['resolve', 'k'], { input, terminal: true, asked: true });
     expect([left.code, left.err]).toEqual([5, expect.stringContaining('nothing was changed')]);
   }
-  node.answers.get = () => found('hi');
+  node.responses.get = () => found('hi');
   expect((await run(['resolve', 'k', '--pick', 'latest'])).code).toBe(0);
   expect(node.asked.puts).toEqual([]);
 });
 
 test('resolve says when others raced with the resolution', async () => {
-  node.answers.get = raced;
+  node.responses.get = raced;
   const result = await run(['resolve', 'k', '--pick', 'latest']);
   expect(node.asked.puts).toHaveLength(1);
   expect(result.code).toBe(5);
@@ -113,7 +113,7 @@ test('resolve says when others raced with the resolution', async () => {
 });
 
 test('resolve refuses what an editor did not save as UTF-8, and reads over a byte-order mark', async () => {
-  node.answers.get = (request) => (request.options?.minContext.length ? found('x') : raced());
+  node.responses.get = (request) => (request.options?.minContext.length ? found('x') : raced());
   const edit = (script: string) =>
     run(['resolve', 'k', '--edit'], { environment: { EDITOR: `sh -c '${script}' sh` } });
   const latin1 = await edit('printf "caf\\351" > "$1"');

@@ -208,7 +208,7 @@ async function tellOutcome(
   }
   const conflict = raced !== undefined && raced.length > 0;
   if (flags.json === true) {
-    const answer = {
+    const response = {
       key: keyJson(key),
       resolved: !conflict,
       state: raced === undefined ? 'unknown' : conflict ? 'conflict' : deleted ? 'absent' : 'found',
@@ -219,7 +219,7 @@ async function tellOutcome(
       versions: raced?.map(versionJson) ?? [],
       report: writeReportJson(written.report),
     };
-    terminal.out(`${JSON.stringify(answer)}\n`);
+    terminal.out(`${JSON.stringify(response)}\n`);
   } else if (conflict && raced !== undefined) {
     terminal.out(siblingTable(raced, terminal));
     terminal.err(
@@ -316,10 +316,10 @@ async function ask(
   });
   try {
     for (;;) {
-      const answer = await lines.question(
+      const response = await lines.question(
         `Which one for ${keyText}? 1-${versions.length}, e to edit, u for the union of lines, q to leave it: `,
       );
-      const word = answer.trim().toLowerCase();
+      const word = response.trim().toLowerCase();
       if (word === 'q' || word === '') return { kind: 'none' };
       if (word === 'e') return await edit(terminal, versions, allowEmpty);
       if (word === 'u') return pick('union', versions);
@@ -357,7 +357,7 @@ async function edit(terminal: Terminal, versions: readonly Version[], allowEmpty
   const folder = mkdtempSync(join(tmpdir(), 'kindred-resolve-'));
   const path = join(folder, 'merge.txt');
   let keep = false;
-  const refuse = (why: string): Choice => {
+  const reject = (why: string): Choice => {
     keep = existsSync(path) && !['', document].includes(readFileSync(path, 'utf8').trimStart());
     terminal.err(`${why}${keep ? `; your text is kept in ${path}` : ''}\n`);
     return { kind: 'none' };
@@ -367,14 +367,14 @@ async function edit(terminal: Terminal, versions: readonly Version[], allowEmpty
     // Through the shell, as git does: $EDITOR may hold arguments ("code --wait").
     const result = spawnSync('/bin/sh', ['-c', `${editor} "$1"`, 'sh', path], { stdio: 'inherit' });
     if (result.error !== undefined) throw new UsageError(`${editor}: ${result.error.message}`);
-    if (result.status !== 0) return refuse(`${editor} ended with ${result.status ?? result.signal}`);
-    if (!existsSync(path)) return refuse(`${editor} left no file`);
+    if (result.status !== 0) return reject(`${editor} ended with ${result.status ?? result.signal}`);
+    if (!existsSync(path)) return reject(`${editor} left no file`);
     // Some editors put a byte-order mark before the first marker, or save in the encoding of the system.
     const text = decodeText(readFileSync(path))?.replace(/^\ufeff/, '');
-    if (text === undefined) return refuse('the result is not valid UTF-8: have the editor save it so');
-    if (hasConflictMarkers(text, texts)) return refuse('the markers <<<<<<< and >>>>>>> are still there');
+    if (text === undefined) return reject('the result is not valid UTF-8: have the editor save it so');
+    if (hasConflictMarkers(text, texts)) return reject('the markers <<<<<<< and >>>>>>> are still there');
     if (text.trim() === '' && !allowEmpty)
-      return refuse('the result is empty; to store it give --allow-empty, to delete the key kindred delete');
+      return reject('the result is empty; to store it give --allow-empty, to delete the key kindred delete');
     return merged(text, versions);
   } finally {
     if (!keep) rmSync(folder, { recursive: true, force: true });

@@ -133,7 +133,7 @@ async function prepare(
   const names = buckets.map(({ name }) => name);
   const planned = await planBuckets(client, manifest, names, flags.into);
   // Anyone who names the target knows it.
-  if (flags.into === undefined) for (const one of planned) refuseOtherPolicy(one, directory, flags);
+  if (flags.into === undefined) for (const one of planned) rejectOtherPolicy(one, directory, flags);
   // This comes before the buckets are created, because clients may take locks as soon as a bucket exists.
   const linearizable = planned.find(({ settings }) => settings['conflict_policy'] === 'linearizable');
   if (linearizable !== undefined && !(await advanceRevisions(client, manifest, linearizable.name)))
@@ -165,7 +165,7 @@ async function prepare(
 const dayMs = 24 * 3_600_000;
 
 /** A policy cannot be changed later, so this has to be known before anything is restored. Throws UsageError. */
-function refuseOtherPolicy(
+function rejectOtherPolicy(
   { name, exists, had }: PlannedBucket,
   directory: string,
   flags: RestoreFlags,

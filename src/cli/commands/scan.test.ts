@@ -10,7 +10,7 @@ const row = (key: string, result?: object): object => ({
 });
 
 test('scan prints a key a line, and goes on behind the last message when a node ends it', async () => {
-  node.answers.scan = ({ resumeToken }) =>
+  node.responses.scan = ({ resumeToken }) =>
     resumeToken.length === 0
       ? [{ rows: [row('a'), row('b\n')], resumeToken: bytes('first') }]
       : [{ rows: [row('c')], resumeToken: bytes('end'), done: true }];
@@ -30,10 +30,10 @@ test('scan prints a key a line, and goes on behind the last message when a node 
 test('scan prints the group before its key, unless --group says it', async () => {
   const key = { bucket: 'default', group: bytes('g'), groupKey: bytes('k') };
   const rows = [{ key }, row('k'), row('g k')];
-  node.answers.scan = () => [{ rows, resumeToken: bytes('end'), done: true }];
+  node.responses.scan = () => [{ rows, resumeToken: bytes('end'), done: true }];
   expect((await run(['scan'])).out).toBe('g\tk\nk\ng k\n');
   expect((await run(['scan', '--hex'])).out).toBe('67\t6b\n6b\n67206b\n');
-  node.answers.scan = () => [
+  node.responses.scan = () => [
     { rows: [{ key, result: found('red') }], resumeToken: bytes('end'), done: true },
   ];
   expect((await run(['scan', '--values'])).out).toBe('"g" "k": "red"\n');
@@ -41,7 +41,7 @@ test('scan prints the group before its key, unless --group says it', async () =>
 });
 
 test('scan --limit ends there, and says how to go on', async () => {
-  node.answers.scan = () => [{ rows: [row('a'), row('b')], resumeToken: bytes('xxx') }];
+  node.responses.scan = () => [{ rows: [row('a'), row('b')], resumeToken: bytes('xxx') }];
   const result = await run(['scan', '--limit', '2', '--values', '--hex', '--prefix', '61']);
   expect(result.code).toBe(0);
   expect(result.err).toMatch(
@@ -51,24 +51,24 @@ test('scan --limit ends there, and says how to go on', async () => {
 });
 
 test('scan --reverse asks for the last keys of a group first, and so does the command that goes on', async () => {
-  node.answers.scan = () => [{ rows: [row('b')], resumeToken: bytes('xxx') }];
+  node.responses.scan = () => [{ rows: [row('b')], resumeToken: bytes('xxx') }];
   const result = await run(['scan', '--group', 'g', '--reverse', '--limit', '1']);
   expect(result.err).toMatch(/kindred scan --group g --limit 1 --reverse .*--resume eHh4\n/);
   expect(node.asked.scans).toMatchObject([{ reverse: true, range: { group: bytes('g') } }]);
-  const refused = await run(['scan', '--reverse']);
-  expect([refused.code, refused.err]).toEqual([2, expect.stringContaining('--group')]);
+  const rejected = await run(['scan', '--reverse']);
+  expect([rejected.code, rejected.err]).toEqual([2, expect.stringContaining('--group')]);
 });
 
 test('scan --groups prints each group on a line', async () => {
   const rows = ['g1', 'g2'].map((group) => ({ key: { bucket: 'default', group: bytes(group) } }));
-  node.answers.scan = () => [{ rows, resumeToken: bytes('end'), done: true }];
+  node.responses.scan = () => [{ rows, resumeToken: bytes('end'), done: true }];
   expect((await run(['scan', '--groups'])).out).toBe('g1\ng2\n');
   expect(node.asked.scans).toMatchObject([{ content: Content.CONTENT_GROUPS }]);
   expect((await run(['scan', '--groups', '--prefix', 'a'])).code).toBe(2);
 });
 
 test('scan --json has a line for each key, and one for the end', async () => {
-  node.answers.scan = () => [{ rows: [row('a', found('red'))], resumeToken: bytes('t'), done: true }];
+  node.responses.scan = () => [{ rows: [row('a', found('red'))], resumeToken: bytes('t'), done: true }];
   const { out } = await run(['scan', '--json', '--values', '--resume', 'eHh4']);
   const [first, last] = out
     .trim()
@@ -81,7 +81,7 @@ test('scan --json has a line for each key, and one for the end', async () => {
 
 test('count prints a number, and its progress on a terminal', async () => {
   const progress = { fraction: 0.5, rows: 1_234_567, bytes: 5 };
-  node.answers.scan = () => [
+  node.responses.scan = () => [
     { progress, resumeToken: bytes('t') },
     { progress, done: true },
   ];

@@ -230,10 +230,10 @@ function otherAlarms({ alarms, sees }: NodeReport): readonly string[] {
 }
 
 function whoSeesWhom(nodes: readonly NodeReport[], colors: Colors, columns: number): string {
-  const answering = nodes.filter(({ error }) => error === null);
-  if (nodes.length < 2 || answering.length === 0) return '';
+  const responding = nodes.filter(({ error }) => error === null);
+  if (nodes.length < 2 || responding.length === 0) return '';
   if (nodes.length > matrixNodesMax) return '';
-  const rows = answering.map(({ id, sees }) => [
+  const rows = responding.map(({ id, sees }) => [
     `${id} sees`,
     ...nodes.map((node) => {
       const peer = sees.find((one) => one.id === node.id);

@@ -5,7 +5,7 @@ import { grouped } from '../../core/coordinator/failure.ts';
 import { DiagnosticServiceDefinition, type GetHotSpotsResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import type { Key } from '../../gen/kindred/v1/types.ts';
 import { keyJson, keyText } from '../output/response-text.ts';
-import { addNodeOption, askNodes, clusterNodes, type NodeAnswer } from '../client/cluster-nodes.ts';
+import { addNodeOption, askNodes, clusterNodes, type NodeResponse } from '../client/cluster-nodes.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { addConnectionOptions, type ConnectionFlags, parseCount } from '../client/request-options.ts';
 import { type CommandContext, runClientCommand } from '../run-command.ts';
@@ -20,7 +20,7 @@ const countDefault = 10;
 /** As many as nodes tell. */
 const askedMax = 100;
 
-type Answers = readonly NodeAnswer<GetHotSpotsResponse>[];
+type Responses = readonly NodeResponse<GetHotSpotsResponse>[];
 
 /** Adds the command to `program`. */
 export function addTopCommand(program: Command, context: CommandContext): void {
@@ -35,15 +35,15 @@ export function addTopCommand(program: Command, context: CommandContext): void {
       await runClientCommand(context, flags, async (client) => {
         const nodes = await clusterNodes(client, flags.node);
         // A key that is hot on all nodes may be the last one on each.
-        const answers = await askNodes(client, nodes, (node) =>
+        const responses = await askNodes(client, nodes, (node) =>
           node.call(DiagnosticServiceDefinition, 'getHotSpots', { limit: askedMax }),
         );
-        const spots = joined(answers, flags.count);
+        const spots = joined(responses, flags.count);
         terminal.out(
-          flags.json === true ? `${JSON.stringify(spotsJson(spots, answers))}\n` : textOf(spots, answers),
+          flags.json === true ? `${JSON.stringify(spotsJson(spots, responses))}\n` : textOf(spots, responses),
         );
         return {
-          exit: answers.every(({ kind }) => kind === 'answer') ? CLIENT_EXIT.ok : CLIENT_EXIT.failed,
+          exit: responses.every(({ kind }) => kind === 'answer') ? CLIENT_EXIT.ok : CLIENT_EXIT.failed,
         };
       });
     });
@@ -64,9 +64,9 @@ interface Spots {
 }
 
 /** What all nodes say together. */
-function joined(answers: Answers, count: number): Spots {
-  const all = answers.flatMap((one) => (one.kind === 'answer' ? [one.answer] : []));
-  const keys = (of: (answer: GetHotSpotsResponse) => GetHotSpotsResponse['read']): readonly Spot<Key>[] =>
+function joined(responses: Responses, count: number): Spots {
+  const all = responses.flatMap((one) => (one.kind === 'answer' ? [one.response] : []));
+  const keys = (of: (response: GetHotSpotsResponse) => GetHotSpotsResponse['read']): readonly Spot<Key>[] =>
     summed(
       all
         .flatMap(of)
@@ -104,8 +104,8 @@ function summed<What>(
   return [...sums.values()].sort((one, other) => other.perSecond - one.perSecond).slice(0, count);
 }
 
-function textOf(spots: Spots, answers: Answers): string {
-  const notes = answers.flatMap((one) =>
+function textOf(spots: Spots, responses: Responses): string {
+  const notes = responses.flatMap((one) =>
     one.kind === 'failure' ? [`${one.node.id}: does not answer here: ${one.failure.message}\n`] : [],
   );
   if (!spots.isKnown) return ['no node has been up for ten seconds yet\n', ...notes].join('');
@@ -128,7 +128,7 @@ function textOf(spots: Spots, answers: Answers): string {
   ].join('');
 }
 
-function spotsJson({ perSecond, read, written, callers }: Spots, answers: Answers): object {
+function spotsJson({ perSecond, read, written, callers }: Spots, responses: Responses): object {
   const keys = (spots: readonly Spot<Key>[]): readonly object[] =>
     spots.map((spot) => ({ key: keyJson(spot.what), perSecond: Math.round(spot.perSecond) }));
   return {
@@ -136,7 +136,7 @@ function spotsJson({ perSecond, read, written, callers }: Spots, answers: Answer
     read: keys(read),
     written: keys(written),
     clients: callers.map((spot) => ({ name: spot.what, perSecond: Math.round(spot.perSecond) })),
-    errors: answers.flatMap((one) =>
+    errors: responses.flatMap((one) =>
       one.kind === 'failure' ? [{ node: one.node.id, error: one.failure.message }] : [],
     ),
   };

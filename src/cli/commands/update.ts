@@ -90,12 +90,12 @@ export function addUpdateCommand(program: Command, context: CommandContext): voi
           sent = options;
           // When the user names the id, this may be another attempt. Every attempt through another node is one, too.
           let retry = flags.requestId !== undefined;
-          const answer = await client.write((node) => {
+          const response = await client.write((node) => {
             const attempt = { ...request, options: { ...options, retry } };
             retry = true;
             return node.call(KeyValueServiceDefinition, 'update', attempt);
           });
-          printUpdated(terminal, flags, { request, options, answer });
+          printUpdated(terminal, flags, { request, options, response });
           return { exit: CLIENT_EXIT.ok };
         },
         { key: keyText, requestId: () => sent && requestIdText(sent) },
@@ -149,29 +149,29 @@ function printUpdated(
   {
     request,
     options,
-    answer,
+    response,
   }: {
     readonly request: UpdateRequest;
     readonly options: WriteOptions;
-    readonly answer: UpdateResponse;
+    readonly response: UpdateResponse;
   },
 ): void {
-  const context = toBase64Url(answer.context);
+  const context = toBase64Url(response.context);
   if (flags.json === true) {
     const json = {
       key: request.key && keyJson(request.key),
-      value: answer.value === undefined ? null : mergedJson(answer.value),
-      dot: dotJson(answer.dot),
+      value: response.value === undefined ? null : mergedJson(response.value),
+      dot: dotJson(response.dot),
       context,
       requestId: requestIdText(options),
-      report: writeReportJson(answer.report),
+      report: writeReportJson(response.report),
     };
     terminal.out(`${JSON.stringify(json)}\n`);
     return;
   }
-  if (answer.value === undefined)
+  if (response.value === undefined)
     terminal.err('changed; the value is too large for the answer: kindred get shows it\n');
-  else for (const line of mergedLines(answer.value)) terminal.out(`${line}\n`);
+  else for (const line of mergedLines(response.value)) terminal.out(`${line}\n`);
   if (!terminal.errIsTerminal) return;
-  if (answer.report !== undefined) terminal.err(`${writeReportText(answer.report)}\n`);
+  if (response.report !== undefined) terminal.err(`${writeReportText(response.report)}\n`);
 }

@@ -20,7 +20,7 @@ const change = (key: string, state: object): object => ({
 const deleted = { state: GetResponse_State.STATE_ABSENT, versions: [], context: bytes('context!') };
 
 test('watch prints a line for each change, and goes on behind the last message when the node ends it', async () => {
-  node.answers.watch = ({ resumeToken }) =>
+  node.responses.watch = ({ resumeToken }) =>
     resumeToken.length === 0
       ? [
           { resumeToken: bytes('first') },
@@ -51,13 +51,13 @@ test('watch prints a line for each change, and goes on behind the last message w
 
 test('watch of a bucket prints a key with a group behind its group, and a watch of the group without', async () => {
   const key = { bucket: 'default', group: bytes('ann'), groupKey: bytes('1') };
-  node.answers.watch = () => [{ changes: [{ key, state: found('red') }], resumeToken: bytes('t') }];
+  node.responses.watch = () => [{ changes: [{ key, state: found('red') }], resumeToken: bytes('t') }];
   expect((await run(['watch', '--count', '1'])).out).toBe('"ann" "1": "red"\n');
   expect((await run(['watch', '--group', 'ann', '--count', '1'])).out).toBe('"1": "red"\n');
 });
 
 test('watch --json prints each message on a line', async () => {
-  node.answers.watch = () => [
+  node.responses.watch = () => [
     {
       changes: [change('a', found('red'))],
       synced: true,
@@ -79,7 +79,7 @@ test('watch --json prints each message on a line', async () => {
 });
 
 test('watch waits until its output is taken before it looks at the next message', async () => {
-  node.answers.watch = () => [{ changes: [change('a', found('red'))] }, { changes: [change('a', deleted)] }];
+  node.responses.watch = () => [{ changes: [change('a', found('red'))] }, { changes: [change('a', deleted)] }];
   let taken = 0;
   const outTaken = async (): Promise<void> => {
     await new Promise((resolve) => setImmediate(resolve));
@@ -90,7 +90,7 @@ test('watch waits until its output is taken before it looks at the next message'
 });
 
 test('a token behind which changes were cut off is not printed', async () => {
-  node.answers.watch = () => [
+  node.responses.watch = () => [
     { resumeToken: bytes('first') },
     {
       changes: [change('a', found('1')), change('b', found('2'))],
@@ -108,7 +108,7 @@ test('watch goes on elsewhere when a node watches as much as it can', async () =
   const full = failureOf(Code.RESOURCE_EXHAUSTED, '100 ranges are watched', {
     reason: ErrorReason.ERROR_REASON_NODE_OVERLOADED,
   });
-  node.answers.watch = (_, context) => {
+  node.responses.watch = (_, context) => {
     const { length } = node.asked.watches;
     if (length === 2) full(context);
     return [{ changes: [change('a', found(String(length)))], resumeToken: bytes('t') }];

@@ -44,10 +44,10 @@ test('put sends all it was given, with a request id, and prints the context', as
 });
 
 test('writes under a condition', async () => {
-  node.answers.put = ({ condition }) =>
+  node.responses.put = ({ condition }) =>
     condition?.test?.$case === 'revision' ? { applied: false, revision: 7 } : { applied: true };
-  const refused = await run(['put', 'k', 'v', '--if-revision', '5']);
-  expect([refused.code, refused.err]).toEqual([
+  const rejected = await run(['put', 'k', 'v', '--if-revision', '5']);
+  expect([rejected.code, rejected.err]).toEqual([
     1,
     'the condition is false, and nothing was written: the key has revision 7\n',
   ]);

@@ -96,13 +96,13 @@ export function addWriteCommands(program: Command, context: CommandContext): voi
             }),
           });
           sent = options;
-          const answer = await client.write((node, isAgain) =>
+          const response = await client.write((node, isAgain) =>
             node.call(KeyValueServiceDefinition, 'put', {
               ...request,
               options: { ...options, retry: isAgain || flags.requestId !== undefined },
             }),
           );
-          return { exit: printWritten(terminal, flags, { key, options, ...answer }) };
+          return { exit: printWritten(terminal, flags, { key, options, ...response }) };
         },
         { key: keyText, requestId: () => sent && requestIdText(sent) },
       );
@@ -130,10 +130,10 @@ export function addWriteCommands(program: Command, context: CommandContext): voi
             expiry: touchExpiryOf(flags),
           };
           sent = options;
-          const answer = await client.write((node) => node.call(KeyValueServiceDefinition, 'touch', request));
-          if (!answer.applied && flags.json !== true) terminal.err('absent: nothing to touch\n');
-          printWritten(terminal, flags, { key, options, ...answer });
-          return { exit: answer.applied ? CLIENT_EXIT.ok : CLIENT_EXIT.absent };
+          const response = await client.write((node) => node.call(KeyValueServiceDefinition, 'touch', request));
+          if (!response.applied && flags.json !== true) terminal.err('absent: nothing to touch\n');
+          printWritten(terminal, flags, { key, options, ...response });
+          return { exit: response.applied ? CLIENT_EXIT.ok : CLIENT_EXIT.absent };
         },
         { key: keyText, requestId: () => sent && requestIdText(sent) },
       );
@@ -196,13 +196,13 @@ function addDeleteCommand(program: Command, context: CommandContext): void {
             ...conditionOf(flags),
           };
           sent = options;
-          const answer = await client.write((node, isAgain) =>
+          const response = await client.write((node, isAgain) =>
             node.call(KeyValueServiceDefinition, 'delete', {
               ...request,
               options: { ...options, retry: isAgain || flags.requestId !== undefined },
             }),
           );
-          return { exit: printWritten(terminal, flags, { key, options, ...answer }) };
+          return { exit: printWritten(terminal, flags, { key, options, ...response }) };
         },
         { key: keyText, requestId: () => sent && requestIdText(sent) },
       );
@@ -270,7 +270,7 @@ function printWritten(terminal: Terminal, flags: { readonly json?: boolean }, wr
   const { applied = true, revision } = written;
   const exit = applied || revision === undefined ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
   if (flags.json === true) {
-    const answer = {
+    const response = {
       key: keyJson(written.key),
       applied,
       ...(revision !== undefined && { revision }),
@@ -279,7 +279,7 @@ function printWritten(terminal: Terminal, flags: { readonly json?: boolean }, wr
       requestId: requestIdText(written.options),
       report: writeReportJson(written.report),
     };
-    terminal.out(`${JSON.stringify(answer)}\n`);
+    terminal.out(`${JSON.stringify(response)}\n`);
     return exit;
   }
   terminal.out(`${context}\n`);

@@ -217,11 +217,11 @@ function isListening(host: string, port: number): Promise<boolean> {
 async function isReady(host: string, port: number): Promise<boolean> {
   if (!(await isListening(host, port))) return false;
   try {
-    const answer = await fetch(`http://${host}:${port}/readyz`, {
+    const response = await fetch(`http://${host}:${port}/readyz`, {
       signal: AbortSignal.timeout(PROBE_MS_MAX),
     });
-    await answer.text();
-    return answer.ok;
+    await response.text();
+    return response.ok;
   } catch {
     // Not listening yet: that is what is being waited for.
     return false;

@@ -135,7 +135,7 @@ class DevSession {
     });
     surviveBrokenConnections({
       onBrokenConnection: ({ message }) => this.say(`a connection broke: ${message}`),
-      onDefect: (error) => this.say(`a defect ends this cluster: ${inspect(error)}`),
+      onBug: (error) => this.say(`a defect ends this cluster: ${inspect(error)}`),
     });
     // Whatever ends this process: no node stays behind.
     process.once('exit', () => {

@@ -4,7 +4,7 @@ import type { ExportRequest } from '../../gen/kindred/v1/export.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
 import { type ExportedPart, ExportNode } from './export-stream.ts';
-import { isPassing, Patience } from './retry-budget.ts';
+import { isPassing, RetryBudget } from './retry-budget.ts';
 
 /**
  * Whether the node knows no such bucket only because its cluster map is older than the one with this number, which has it. That
@@ -21,14 +21,14 @@ export async function* exportRange(
   signal: AbortSignal,
   mapNumber = 0,
 ): AsyncGenerator<ExportedPart, void, undefined> {
-  const patience = new Patience(signal);
+  const retryBudget = new RetryBudget(signal);
   let token = resumeToken;
   for (let attempt = 0; !signal.aborted; attempt++) {
     const endpoint = client.endpoints[attempt % client.endpoints.length] as string;
     const node = new ExportNode(client, endpoint);
     try {
       for await (const part of node.export({ range, resumeToken: token }, signal)) {
-        patience.renew();
+        retryBudget.renew();
         token = part.resumeToken;
         yield part;
         if (part.done) return;
@@ -36,7 +36,7 @@ export async function* exportRange(
     } catch (error) {
       if (signal.aborted) return;
       if (!(error instanceof CallFailure) || !(isPassing(error) || isOutdated(error, mapNumber))) throw error;
-      await patience.pause(error);
+      await retryBudget.pause(error);
     } finally {
       node.close();
     }

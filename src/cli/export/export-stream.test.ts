@@ -81,13 +81,13 @@ test('a token does not leave this machine in plain text, as with all other calls
   const { address } = await machine();
   // It leads to this machine as well, but does not look like it.
   const elsewhere = address.replace('127.0.0.1', '0.0.0.0');
-  const refused = {
+  const rejected = {
     code: 'UNAUTHENTICATED',
     message: expect.stringContaining(`others could read the token on its way to ${elsewhere}`),
   };
   const first = (endpoint: string): Promise<unknown> => exported(endpoint, { token: 'secret' }).next();
-  await expect(first(elsewhere)).rejects.toMatchObject(refused);
+  await expect(first(elsewhere)).rejects.toMatchObject(rejected);
   vi.stubEnv('grpc_proxy', `http://${elsewhere}`);
   vi.stubEnv('no_grpc_proxy', 'none');
-  await expect(first(address)).rejects.toMatchObject(refused);
+  await expect(first(address)).rejects.toMatchObject(rejected);
 });

@@ -40,14 +40,14 @@ const wireType = 7;
 const windowBytes = 4 * 1024 * 1024;
 
 /** A machine that has disappeared neither refuses a connection nor ends one. So it is left after these times. */
-export interface ConnectionPatience {
+export interface ConnectionTimeouts {
   /** For a new connection. */
   readonly connectMs: number;
   /** After such a silence the node is sent a ping, and has as long to answer it. */
   readonly keepaliveMs: number;
 }
 
-const usualPatience: ConnectionPatience = { connectMs: 10_000, keepaliveMs: 10_000 };
+const usualRetryBudget: ConnectionTimeouts = { connectMs: 10_000, keepaliveMs: 10_000 };
 
 const definition = {
   ...ExportServiceDefinition,
@@ -93,7 +93,7 @@ export class ExportNode {
   constructor(
     access: Pick<ClusterClient, 'tls' | 'token'>,
     endpoint: string,
-    { connectMs, keepaliveMs }: ConnectionPatience = usualPatience,
+    { connectMs, keepaliveMs }: ConnectionTimeouts = usualRetryBudget,
   ) {
     const { tls } = access;
     this.endpoint = endpoint;
@@ -158,14 +158,14 @@ export class ExportNode {
     }
   }
 
-  async *#told<Answer>(
+  async *#told<Response>(
     writes: boolean,
     signal: AbortSignal,
     call: (options: {
       readonly metadata: Metadata;
       readonly onTrailer: (trailer: Metadata) => void;
-    }) => AsyncIterable<Answer>,
-  ): AsyncGenerator<Answer, void, undefined> {
+    }) => AsyncIterable<Response>,
+  ): AsyncGenerator<Response, void, undefined> {
     await this.connect(writes, signal);
     let status: Uint8Array | undefined;
     const onTrailer = (trailer: Metadata): void => {

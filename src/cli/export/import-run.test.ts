@@ -28,7 +28,7 @@ async function silentNode(): Promise<string> {
 }
 
 /** `received`: the keys that it has merged. `refuses`: it merges none. */
-async function answeringNode({ refuses = false } = {}): Promise<{
+async function respondingNode({ rejects = false } = {}): Promise<{
   readonly endpoint: string;
   readonly received: Set<string>;
 }> {
@@ -41,7 +41,7 @@ async function answeringNode({ refuses = false } = {}): Promise<{
     },
     async *import(requests) {
       for await (const { records } of requests) {
-        if (refuses) throw new ServerError(Status.PERMISSION_DENIED, 'may not write');
+        if (rejects) throw new ServerError(Status.PERMISSION_DENIED, 'may not write');
         for (const { key } of records) received.add(Buffer.from(key?.key ?? []).toString());
         yield { merged: records.length };
       }
@@ -72,12 +72,12 @@ async function imported(endpoint: string): Promise<ImportTotals> {
 }
 
 test('what a silent node was to get goes to another one, and nobody waits for the silent one', async () => {
-  const { endpoint, received } = await answeringNode();
+  const { endpoint, received } = await respondingNode();
   const totals = await imported(endpoint);
   expect([received.size, totals.merged, totals.done]).toEqual([1_200, 1_200, 1_200]);
 });
 
 test('a refusal is told at once, although another node is silent', async () => {
-  const { endpoint } = await answeringNode({ refuses: true });
+  const { endpoint } = await respondingNode({ rejects: true });
   await expect(imported(endpoint)).rejects.toMatchObject({ code: 'PERMISSION_DENIED' });
 });

@@ -8,7 +8,7 @@ import { ItemStatus } from '../../gen/kindred/v1/types.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure, itemFailure } from '../client/failure.ts';
 import { ExportNode, pieceMessages, recordsMessage } from './export-stream.ts';
-import { isPassing, Patience } from './retry-budget.ts';
+import { isPassing, RetryBudget } from './retry-budget.ts';
 import { recordBytes } from './record-json.ts';
 
 /** A line with a record. */
@@ -134,12 +134,12 @@ export class ImportRun {
 
   /** Sends to one node until nothing is left. */
   async #work(endpoint: string): Promise<void> {
-    const patience = new Patience(this.#over);
+    const retryBudget = new RetryBudget(this.#over);
     const node = new ExportNode(this.#client, endpoint);
     try {
       while ((await this.#isAnyLeft()) && !this.#over.aborted) {
-        const failure = await this.#stream(node, patience);
-        if (failure !== undefined) await patience.pause(failure);
+        const failure = await this.#stream(node, retryBudget);
+        if (failure !== undefined) await retryBudget.pause(failure);
       }
       if (this.#isDone) this.#end.abort();
     } catch (error) {
@@ -151,7 +151,7 @@ export class ImportRun {
   }
 
   /** Resolves when nothing is left, or with a failure that may pass. */
-  async #stream(node: ExportNode, patience: Patience): Promise<CallFailure | undefined> {
+  async #stream(node: ExportNode, retryBudget: RetryBudget): Promise<CallFailure | undefined> {
     const { signal } = this.#options;
     const sending: Sending = { unanswered: [], answered: () => {}, isOver: false };
     const { unanswered } = sending;
@@ -159,11 +159,11 @@ export class ImportRun {
       await node.connect(true, this.#over);
       // Other nodes may have taken everything meanwhile.
       if (this.#waiting.length === 0 || this.#over.aborted) return undefined;
-      for await (const answer of node.import(this.#messages(sending), signal)) {
+      for await (const response of node.import(this.#messages(sending), signal)) {
         const sent = unanswered.shift() as SentMessage;
-        const passing = sent.continues ? undefined : this.#take(sent.chunk, answer, node.endpoint);
-        if (passing === undefined) patience.renew();
-        else await patience.pause(passing);
+        const passing = sent.continues ? undefined : this.#take(sent.chunk, response, node.endpoint);
+        if (passing === undefined) retryBudget.renew();
+        else await retryBudget.pause(passing);
         sending.answered();
       }
       return undefined;

@@ -18,7 +18,7 @@ export interface PlannedBucket {
   readonly had: Readonly<Record<string, string>>;
 }
 
-const answersOf: Readonly<Record<string, number>> = { two: 2, three: 3 };
+const responsesOf: Readonly<Record<string, number>> = { two: 2, three: 3 };
 
 /** `saved`: the settings in the backup. `name`: in the cluster. */
 export function planBucket(
@@ -41,7 +41,7 @@ function fittingSettings(
 ): Readonly<Record<string, unknown>> {
   const replication = Math.min(Number(saved['replication'] ?? nodes), nodes);
   const levels = (['read_level', 'write_level'] as const).filter(
-    (field) => (answersOf[String(saved[field])] ?? 0) > replication,
+    (field) => (responsesOf[String(saved[field])] ?? 0) > replication,
   );
   return { ...saved, replication, ...Object.fromEntries(levels.map((field) => [field, 'all'])) };
 }

@@ -2,7 +2,7 @@
 
 import type { CallFailure } from '../client/failure.ts';
 
-const patienceMs = 60_000;
+const timeoutMs = 60_000;
 const pauseMsMin = 100;
 const pauseMsMax = 5_000;
 
@@ -21,7 +21,7 @@ export function isPassing({ code, reason, hasNewToken }: CallFailure): boolean {
   return hasNewToken || (passing.has(code) && !lasting.has(reason));
 }
 
-export class Patience {
+export class RetryBudget {
   readonly #signal: AbortSignal;
   #sinceMs = performance.now();
   #pauseMs = pauseMsMin;
@@ -38,7 +38,7 @@ export class Patience {
 
   /** Waits a little, or throws the failure if nothing has been done for too long. */
   async pause(failure: CallFailure): Promise<void> {
-    if (performance.now() - this.#sinceMs > patienceMs) throw failure;
+    if (performance.now() - this.#sinceMs > timeoutMs) throw failure;
     const { retryAfter } = failure.detail ?? {};
     const askedMs = retryAfter === undefined ? 0 : retryAfter.seconds * 1_000 + retryAfter.nanos / 1e6;
     const waitMs = Math.max(this.#pauseMs, askedMs);

@@ -20,7 +20,7 @@ import {
 import type { ClusterClient } from '../client/client.ts';
 import { isOutdated } from '../export/export-run.ts';
 import { ExportNode } from '../export/export-stream.ts';
-import { isPassing, Patience } from '../export/retry-budget.ts';
+import { isPassing, RetryBudget } from '../export/retry-budget.ts';
 import { CallFailure, itemFailure } from '../client/failure.ts';
 import type { Entry } from './row-mapping.ts';
 import { WriteQueue } from './write-queue.ts';
@@ -96,7 +96,7 @@ export class BulkWriter {
   readonly #client: ClusterClient;
   readonly #target: WriteTarget;
   readonly #stop = new AbortController();
-  readonly #patience = new Patience(this.#stop.signal);
+  readonly #retryBudget = new RetryBudget(this.#stop.signal);
   readonly #change = new Change();
   readonly #running: Promise<void>;
   /** The last unfinished write of each key. */
@@ -149,7 +149,7 @@ export class BulkWriter {
       context: undefined,
       isReading: false,
     };
-    if (this.#open++ === 0) this.#patience.renew();
+    if (this.#open++ === 0) this.#retryBudget.renew();
     this.#openBytes += key.length + entry.data.length;
     const before = this.#lastOfKey.get(name);
     if (before === undefined) this.#ready.add(write);
@@ -191,7 +191,7 @@ export class BulkWriter {
       while (this.#open === 0 && !this.stopped.aborted) await this.#change.wait();
       if (this.stopped.aborted) return;
       const failure = await this.#stream(endpoints[attempt % endpoints.length] as string);
-      if (failure !== undefined) await this.#patience.pause(failure);
+      if (failure !== undefined) await this.#retryBudget.pause(failure);
     }
   }
 
@@ -215,7 +215,7 @@ export class BulkWriter {
         }
         if (failure !== undefined && (!this.#isTransient(failure) || failure.reason === 'STORAGE_FAILED'))
           throw failure;
-        if (failure !== undefined) await this.#patience.pause(failure);
+        if (failure !== undefined) await this.#retryBudget.pause(failure);
         for (const write of retries.splice(0)) this.#ready.addFirst(write);
         if (!this.#isSending && sent.size === 0) this.stop();
         this.#change.announce();
@@ -315,7 +315,7 @@ export class BulkWriter {
     if (write.isInDoubt) this.#inDoubt--;
     if (write.next === undefined) this.#lastOfKey.delete(write.name);
     else this.#ready.addFirst(write.next);
-    this.#patience.renew();
+    this.#retryBudget.renew();
     write.onEnd(outcome);
   }
 

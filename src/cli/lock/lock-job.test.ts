@@ -19,7 +19,7 @@ function isRunning(pid: number): boolean {
 
 /** Resolves when `script` has printed a line of process IDs. */
 async function hold(script: string, ttl = '60s'): Promise<{ holder: ChildProcess; pids: number[] }> {
-  node.answers.put = () => ({ applied: true, revision: 7 });
+  node.responses.put = () => ({ applied: true, revision: 7 });
   const args = [mainPath, 'lock', 'job', '-e', node.endpoint, '--ttl', ttl, '--', 'sh', '-c', script];
   const holder = spawn(process.execPath, args, { detached: true });
   const [line] = (await once(createInterface({ input: holder.stdout }), 'line')) as [string];

@@ -73,9 +73,9 @@ export class Lock {
     const isRetry = this.#unresolved !== undefined;
     const options = this.#unresolved ?? newWriteOptions();
     const sentMs = performance.now();
-    let answer: PutResponse;
+    let response: PutResponse;
     try {
-      answer = await this.#put(request, options, isRetry);
+      response = await this.#put(request, options, isRetry);
     } catch (error) {
       if (!(error instanceof CallFailure)) throw error;
       if (error.reason === 'REQUEST_FORGOTTEN') this.#unresolved = undefined;
@@ -86,12 +86,12 @@ export class Lock {
       throw isRetry ? error.afterUnknown() : error;
     }
     this.#unresolved = undefined;
-    if (answer.applied !== true) return holderOf(answer);
-    this.token = answer.revision ?? 0;
-    this.#context = answer.context;
+    if (response.applied !== true) return holderOf(response);
+    this.token = response.revision ?? 0;
+    this.#context = response.context;
     this.#heldSinceMs = sentMs;
     // A replayed or slow response can arrive after the lease has ended.
-    const isOld = isRetry || answer.report?.replayed === true;
+    const isOld = isRetry || response.report?.replayed === true;
     if (!isOld && performance.now() < sentMs + this.ttlMs * TOUCH_AFTER) return undefined;
     const touched = await this.#touch();
     if (touched === 'failed') this.#unresolved = options;
@@ -110,10 +110,10 @@ export class Lock {
     while (await isOver(nextMs - performance.now(), ended)) {
       // Stopping the command takes time, too.
       const stopAtMs = this.#heldSinceMs + this.ttlMs * (1 - 2 * GRACE);
-      const answered = new AbortController();
-      const stop = AbortSignal.any([ended, answered.signal]);
+      const responded = new AbortController();
+      const stop = AbortSignal.any([ended, responded.signal]);
       const touched = await Promise.race([this.#touch(), isOver(stopAtMs - performance.now(), stop)]);
-      answered.abort();
+      responded.abort();
       if (touched === 'refused' || typeof touched === 'boolean') return;
       if (touched === 'done') onRenewed();
       nextMs = touched === 'done' ? this.#heldSinceMs + intervalMs : performance.now() + intervalMs / 10;

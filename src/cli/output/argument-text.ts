@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { decodeText } from './bytes-text.ts';
 
 /** The first argument that is not what was typed, or undefined when all are. `commandLine` has the bytes, where they are known. */
-export function damagedArgument(
+export function corruptArgument(
   args: readonly string[],
   commandLine: () => Uint8Array | undefined,
 ): string | undefined {

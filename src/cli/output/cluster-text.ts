@@ -46,9 +46,9 @@ export function planText(plan: ChangePlan, columns: number): string {
 
 /** What a recovery has left. */
 export function recoveredText(recovered: RecoverClusterResponse): string {
-  const { mapNumber, deciders, copies, partitions, partitionsWithOneCopy, partitionsWithoutCopy } = recovered;
+  const { mapNumber, deciders: voters, copies, partitions, partitionsWithOneCopy, partitionsWithoutCopy } = recovered;
   const lines = [
-    `map ${mapNumber}: ${deciders.join(', ')} ${deciders.length === 1 ? 'decides' : 'decide'} on changes now\n`,
+    `map ${mapNumber}: ${voters.join(', ')} ${voters.length === 1 ? 'decides' : 'decide'} on changes now\n`,
   ];
   const of = `of ${grouped(partitions)} partitions`;
   const buckets = copies === 1 ? '1 copy' : `${copies} copies`;

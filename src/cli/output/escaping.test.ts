@@ -22,7 +22,7 @@ test.each([true, false])('errors escape control characters (terminal: %s)', asyn
 });
 
 test('a pipe receives the exact value, and JSON output parses to the same text', async () => {
-  node.answers.get = () => found(controls);
+  node.responses.get = () => found(controls);
   expect((await run(['get', 'k'])).out).toBe(controls);
   const result = await run(['get', 'k', '--json']);
   expect(result.out).toContain('\\u009b2J\\u202e');
@@ -58,8 +58,8 @@ test.each([
 ])('%s is not truncated in a pipe', async (_, versions) => {
   const state = versions.length > 1 ? GetResponse_State.STATE_CONFLICT : GetResponse_State.STATE_FOUND;
   const key = { bucket: 'default', key: bytes('k') };
-  node.answers.get = () => ({ state, versions });
-  node.answers.scan = () => [{ rows: [{ key, result: { state, versions } }], done: true }];
+  node.responses.get = () => ({ state, versions });
+  node.responses.scan = () => [{ rows: [{ key, result: { state, versions } }], done: true }];
   for (const args of [
     ['get', 'k'],
     ['scan', '--values'],
@@ -71,7 +71,7 @@ test.each([
 test('scan prints JSON values as JSON, on one line', async () => {
   const values = ['{\r\n  "name": "Ann",\n  "id": 9007199254740993\n}\n', '{"broken"', '"quoted"'];
   const versions = values.map((text, counter) => versionOf(text, { replica: 1, counter }));
-  node.answers.scan = () => [{ rows: [{ key: { key: bytes('k') }, result: { versions } }], done: true }];
+  node.responses.scan = () => [{ rows: [{ key: { key: bytes('k') }, result: { versions } }], done: true }];
   expect((await run(['scan', '--values'])).out).toBe(
     '"k": { "name": "Ann", "id": 9007199254740993 } | "{\\"broken\\"" | "\\"quoted\\""\n',
   );
@@ -79,7 +79,7 @@ test('scan prints JSON values as JSON, on one line', async () => {
 
 test('get --verbose starts on a new line, and prints the content type and metadata', async () => {
   const value = { data: bytes('v'), contentType: 'text/plain', metadata: { owner: 'ann' } };
-  node.answers.get = () => ({ ...found('v'), versions: [{ ...plain, body: { $case: 'value', value } }] });
+  node.responses.get = () => ({ ...found('v'), versions: [{ ...plain, body: { $case: 'value', value } }] });
   const { out, err } = await run(['get', 'k', '--verbose']);
   expect(out).toBe('v');
   expect(err).toMatch(/^\ntype {5}text\/plain\nmetadata owner="ann"\ndot /);

@@ -118,14 +118,14 @@ export function stateText(state: GetResponse_State): 'found' | 'conflict' | 'abs
 }
 
 /** The answer of `get --json`. */
-export function getJson(key: Key, answer: GetResponse): object {
+export function getJson(key: Key, response: GetResponse): object {
   return {
     key: keyJson(key),
-    state: stateText(answer.state),
-    versions: answer.versions.map(versionJson),
-    context: toBase64Url(answer.context),
-    ...(answer.revision !== undefined && { revision: answer.revision }),
-    report: answer.report === undefined ? null : readReportJson(answer.report),
+    state: stateText(response.state),
+    versions: response.versions.map(versionJson),
+    context: toBase64Url(response.context),
+    ...(response.revision !== undefined && { revision: response.revision }),
+    report: response.report === undefined ? null : readReportJson(response.report),
   };
 }
 

@@ -33,16 +33,16 @@ export async function watchChange(
   { lookMs, silenceMsMax }: WatchOptions,
   show: (status: ClusterStatus) => void,
 ): Promise<ClusterStatus> {
-  let answeredMs = performance.now();
+  let respondedMs = performance.now();
   for (;;) {
     try {
       const status = await askClusterStatus(client);
-      answeredMs = performance.now();
+      respondedMs = performance.now();
       // The node that answers may not have the newest map yet.
       if (status.mapNumber >= mapNumber && !isUnderWay(status)) return status;
       show(status);
     } catch (error) {
-      if (!(error instanceof CallFailure) || performance.now() - answeredMs > silenceMsMax) throw error;
+      if (!(error instanceof CallFailure) || performance.now() - respondedMs > silenceMsMax) throw error;
     }
     await new Promise((resolve) => setTimeout(resolve, lookMs));
   }

@@ -141,7 +141,7 @@ export class HostNodes {
     process.once('exit', () => this.#cluster.killAllNow());
     surviveBrokenConnections({
       onBrokenConnection: ({ message }) => this.#say('warn', `a connection broke: ${message}`),
-      onDefect: (error) => this.#say('fatal', `a defect ends all nodes of this host: ${inspect(error)}`),
+      onBug: (error) => this.#say('fatal', `a defect ends all nodes of this host: ${inspect(error)}`),
     });
     for (const { id } of this.#nodes) this.#start(id);
     return await this.#ended.promise;

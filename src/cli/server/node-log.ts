@@ -36,7 +36,7 @@ export function openNodeLog(config: Config): NodeLog {
   console.warn = console.error = (...words) => log.warn(format(...words));
   surviveBrokenConnections({
     onBrokenConnection: (error) => log.warn({ error }, 'a connection broke, and nobody had expected that'),
-    onDefect: (error) => log.fatal({ error, exitCode: SERVER_EXIT.failed }, 'a defect ends this node'),
+    onBug: (error) => log.fatal({ error, exitCode: SERVER_EXIT.failed }, 'a defect ends this node'),
   });
   let lostAbove = 0;
   process.on('message', (message) => {

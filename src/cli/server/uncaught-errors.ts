@@ -7,7 +7,7 @@ export interface UncaughtErrorLog {
   /** A connection broke, and the process goes on. */
   onBrokenConnection(error: Error): void;
   /** The process ends after this call. */
-  onDefect(error: unknown): void;
+  onBug(error: unknown): void;
 }
 
 const socketCalls: ReadonlySet<string | undefined> = new Set([
@@ -45,7 +45,7 @@ export function surviveBrokenConnections(log: UncaughtErrorLog): void {
       log.onBrokenConnection(error);
       return;
     }
-    log.onDefect(error);
+    log.onBug(error);
     process.exit(SERVER_EXIT.failed);
   });
 }

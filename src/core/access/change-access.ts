@@ -49,7 +49,7 @@ export function changeAccess(
     policy = changed.policy;
   }
   if (JSON.stringify(policy).length > policyLengthMax) {
-    return refused(
+    return rejected(
       'state',
       'there are too many roles, identities and tokens: delete those that nobody needs',
     );
@@ -64,15 +64,15 @@ function changeOne(policy: AccessPolicy, change: AccessChange): ChangedAccess {
       return changed({ ...policy, mode: change.mode });
     case 'role': {
       const problem = roleProblem(change.role);
-      if (problem !== undefined) return refused('request', problem);
+      if (problem !== undefined) return rejected('request', problem);
       return changed({ ...policy, roles: withItem(roles, change.role, nameOf) });
     }
     case 'delete-role': {
       const { name } = change;
-      if (name === adminRole.name) return refused('request', `every cluster has the role ${name}`);
+      if (name === adminRole.name) return rejected('request', `every cluster has the role ${name}`);
       const holder = identities.find((identity) => identity.roles.includes(name));
       if (holder !== undefined)
-        return refused('state', `${holder.name} has the role ${name}: give it others first`);
+        return rejected('state', `${holder.name} has the role ${name}: give it others first`);
       return changed({ ...policy, roles: roles.filter((role) => role.name !== name) });
     }
     case 'identity': {
@@ -92,7 +92,7 @@ function changeOne(policy: AccessPolicy, change: AccessChange): ChangedAccess {
       return addToken(policy, change.token);
     case 'bucket-quota': {
       const { bucket, quota, storedBytes } = change.quota;
-      if (!isBucketName(bucket)) return refused('request', `"${shortened(bucket)}" is no name of a bucket`);
+      if (!isBucketName(bucket)) return rejected('request', `"${shortened(bucket)}" is no name of a bucket`);
       const others = policy.bucketQuotas?.filter((one) => one.bucket !== bucket) ?? [];
       const isBound = [quota.operations, quota.bytes, storedBytes].some((bound) => bound !== undefined);
       const bucketQuotas = isBound ? withItem(others, change.quota, (one) => one.bucket) : others;
@@ -106,16 +106,16 @@ function changeOne(policy: AccessPolicy, change: AccessChange): ChangedAccess {
 function addToken(policy: AccessPolicy, token: AccessToken): ChangedAccess {
   const { id, identity, hash } = token;
   if (!/^[0-9a-f]{12}$/.test(id))
-    return refused('request', `the id of a token has 12 hexadecimal digits, and not "${shortened(id)}"`);
-  if (!/^[0-9a-f]{64}$/.test(hash)) return refused('request', 'the hash of a token is a SHA-256: 32 bytes');
+    return rejected('request', `the id of a token has 12 hexadecimal digits, and not "${shortened(id)}"`);
+  if (!/^[0-9a-f]{64}$/.test(hash)) return rejected('request', 'the hash of a token is a SHA-256: 32 bytes');
   if (policy.identities.every(({ name }) => name !== identity)) {
     const reason = `there is no identity ${shortened(identity)}: create it with "kindred access identity"`;
-    return refused('state', reason);
+    return rejected('state', reason);
   }
   const known = policy.tokens.find((one) => one.id === id);
   if (known !== undefined) {
     if (known.hash === hash && known.identity === identity) return changed(policy);
-    return refused('state', `there is another token ${id}: create a new one`);
+    return rejected('state', `there is another token ${id}: create a new one`);
   }
   return changed({ ...policy, tokens: withItem(policy.tokens, token, (one) => one.id) });
 }
@@ -142,22 +142,22 @@ function identityProblem(
 ): ChangedAccess | undefined {
   if (!/^[!-~]{1,128}$/.test(name)) {
     const what = 'is no name of an identity: 1 to 128 printable ASCII characters without spaces';
-    return refused('request', `"${shortened(name)}" ${what}`);
+    return rejected('request', `"${shortened(name)}" ${what}`);
   }
   if (roles.length > rolesMax || certificates.length > certificatesMax)
-    return refused(
+    return rejected(
       'request',
       `an identity has at most ${rolesMax} roles and ${certificatesMax} certificates`,
     );
   if (certificates.some((text) => text === '' || text.length > certificateLengthMax))
-    return refused('request', `a name in a certificate has 1 to ${certificateLengthMax} characters`);
+    return rejected('request', `a name in a certificate has 1 to ${certificateLengthMax} characters`);
   const missing = roles.find((role) => role !== adminRole.name && known.every((one) => one.name !== role));
   if (missing !== undefined)
-    return refused('state', `there is no role ${shortened(missing)}: create it with "kindred access role"`);
+    return rejected('state', `there is no role ${shortened(missing)}: create it with "kindred access role"`);
   const other = identities.find(
     (one) => one.name !== name && one.certificates.some((text) => certificates.includes(text)),
   );
-  return other && refused('state', `${other.name} is known by one of these certificates already`);
+  return other && rejected('state', `${other.name} is known by one of these certificates already`);
 }
 
 function nameOf({ name }: { readonly name: string }): string {
@@ -182,6 +182,6 @@ function changed(policy: AccessPolicy): ChangedAccess {
   return { kind: 'changed', policy };
 }
 
-function refused(cause: 'request' | 'state', reason: string): ChangedAccess {
+function rejected(cause: 'request' | 'state', reason: string): ChangedAccess {
   return { kind: 'refused', cause, reason };
 }

@@ -64,7 +64,7 @@ export function identifyCaller(
 }
 
 /** Why nothing is done for a caller who is not known. */
-export function refusalOfUnknown({
+export function rejectionOfUnknown({
   problem,
   retryAfterMs,
 }: Extract<IdentifiedCaller, { readonly kind: 'unknown' }>): Failure {
@@ -73,12 +73,12 @@ export function refusalOfUnknown({
 }
 
 /** Why an identified caller may not do this. */
-export function refusalOfCaller(
+export function rejectionOfCaller(
   caller: IdentifiedCaller,
   verb: Verb | 'any',
   target: Target,
 ): Failure | undefined {
-  if (caller.kind === 'unknown') return refusalOfUnknown(caller);
+  if (caller.kind === 'unknown') return rejectionOfUnknown(caller);
   const { identity, rights } = caller;
   if (rights.allow(verb, target)) return undefined;
   return { kind: 'permission-denied', identity, permission: permissionText(verb, target) };

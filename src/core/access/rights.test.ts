@@ -40,11 +40,11 @@ test.each<[string, Grant, readonly Target[], readonly Target[]]>([
     [key('carts', 'eu-1'), key('', 'eu-1'), anything('carts')],
     [cluster, bucket('carts'), key('carts', 'us-1')],
   ],
-])('a grant for %s', (_, granted, allowed, refused) => {
+])('a grant for %s', (_, granted, allowed, rejected) => {
   const rights = new Rights([granted]);
   for (const target of allowed) expect(rights.allow('read', target), JSON.stringify(target)).toBe(true);
-  for (const target of refused) expect(rights.allow('read', target), JSON.stringify(target)).toBe(false);
-  for (const target of [...allowed, ...refused]) {
+  for (const target of rejected) expect(rights.allow('read', target), JSON.stringify(target)).toBe(false);
+  for (const target of [...allowed, ...rejected]) {
     expect(rights.allow('write', target)).toBe(false);
     expect(rights.allow('any', target)).toBe(rights.allow('read', target));
   }

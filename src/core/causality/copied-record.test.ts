@@ -40,8 +40,8 @@ test('a request is to be remembered, unless there is no room', () => {
 test('a record that has changed on its way is refused', () => {
   const bytes = encodeRecord(record, crc32);
   for (let at = 1; at < bytes.length; at++) {
-    const damaged = new Uint8Array(bytes);
-    damaged[at] = (damaged[at] as number) ^ 4;
-    expect(() => of(damaged)).toThrow(MalformedError);
+    const corrupt = new Uint8Array(bytes);
+    corrupt[at] = (corrupt[at] as number) ^ 4;
+    expect(() => of(corrupt)).toThrow(MalformedError);
   }
 });

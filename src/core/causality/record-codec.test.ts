@@ -115,10 +115,10 @@ describe('record codec', () => {
       }
       expect(() => decodeRecord(Uint8Array.of(...bytes, 0), crc32)).toThrow(MalformedError);
       for (let bit = 0; bit < bytes.length * 8; bit++) {
-        const damaged = bytes.slice();
-        damaged[bit >> 3] = (damaged[bit >> 3] as number) ^ (1 << (bit & 7));
-        expect(() => decodeRecord(damaged, crc32), `bit ${bit}`).toThrow(MalformedError);
-        expect(() => decodeRecordClock(damaged, crc32), `bit ${bit}`).toThrow(MalformedError);
+        const corrupt = bytes.slice();
+        corrupt[bit >> 3] = (corrupt[bit >> 3] as number) ^ (1 << (bit & 7));
+        expect(() => decodeRecord(corrupt, crc32), `bit ${bit}`).toThrow(MalformedError);
+        expect(() => decodeRecordClock(corrupt, crc32), `bit ${bit}`).toThrow(MalformedError);
       }
     },
   );
@@ -209,9 +209,9 @@ describe('context token', () => {
   test('is refused with any bit flipped, at any length but its own, and with a tail', () => {
     const token = encodeContext(sample, binding, crc32);
     for (let bit = 0; bit < token.length * 8; bit++) {
-      const damaged = token.slice();
-      damaged[bit >> 3] = (damaged[bit >> 3] as number) ^ (1 << (bit & 7));
-      expect(problemOf(damaged), `bit ${bit}`).not.toBe('none');
+      const corrupt = token.slice();
+      corrupt[bit >> 3] = (corrupt[bit >> 3] as number) ^ (1 << (bit & 7));
+      expect(problemOf(corrupt), `bit ${bit}`).not.toBe('none');
     }
     for (let length = 0; length < token.length; length++) {
       expect(problemOf(token.subarray(0, length)), `length ${length}`).not.toBe('none');

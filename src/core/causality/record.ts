@@ -125,7 +125,7 @@ export function hasLiveState(record: VersionedRecord | undefined, nowMicros: num
  * The replicas that made the contents of the record. For a value that merges by itself, that may be any replica that has written
  * the key.
  */
-export function makersOf({ clock, versions, state }: VersionedRecord): readonly Actor[] {
+export function coordinatingReplicasOf({ clock, versions, state }: VersionedRecord): readonly Actor[] {
   return state === undefined ? versions.map(({ dot }) => dot) : clock;
 }
 

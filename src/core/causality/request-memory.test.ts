@@ -248,13 +248,13 @@ describe('request memory', () => {
 
   test('an attempt stays whose twin is in a record with closed epochs', () => {
     const closed = { replica: replicaId(3), epoch: 2, counter: allWrites };
-    const twin = { ...version('a1', '', 1), clock: [] };
+    const duplicate = { ...version('a1', '', 1), clock: [] };
     const other = version('d1', '', 0);
     // One replica has closed the epoch that both writers had seen, and the other has not yet.
     const before = record('a1 b1 c1 d1', version('a1', 'c1', 1), version('b1', 'c1', 1), other);
     const after = {
       clock: [...clock('a1 b1'), closed, ...clock('d1')],
-      versions: [twin, { ...twin, dot: dot('b1') }, other],
+      versions: [duplicate, { ...duplicate, dot: dot('b1') }, other],
     };
     for (const [a, b] of [
       [before, after],

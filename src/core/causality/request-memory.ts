@@ -220,7 +220,7 @@ export function hasSeenRequest(
   requests: KeyRequests | undefined,
   hasSeen: (dot: Dot) => boolean,
 ): boolean {
-  return hasSeen(version.dot) || twinsOf(version, held, requests).some(hasSeen);
+  return hasSeen(version.dot) || duplicatesOf(version, held, requests).some(hasSeen);
 }
 
 /**
@@ -243,10 +243,10 @@ export function withoutReplaced(
   const sides = [a, b].map((side) => ({ clock: side.clock, versions: withoutClosed(side.versions, clock) }));
   const all = sides.flatMap((side) => side.versions);
   const isReplaced = (version: Version): boolean =>
-    twinsOf(version, all, requests).some(
-      (twin) =>
-        versions.some((other) => covers(other.clock, twin) && !sameRequest(other, version)) ||
-        sides.some((side) => hasReplaced(side, version, twin)),
+    duplicatesOf(version, all, requests).some(
+      (duplicate) =>
+        versions.some((other) => covers(other.clock, duplicate) && !sameRequest(other, version)) ||
+        sides.some((side) => hasReplaced(side, version, duplicate)),
     );
   const kept = versions.filter((version) => !isReplaced(version));
   if (kept.length === versions.length) return merged;
@@ -254,38 +254,38 @@ export function withoutReplaced(
 }
 
 /** Whether a write that the record has seen superseded this twin of the version. */
-function hasReplaced(record: VersionedRecord, version: Version, twin: Dot): boolean {
+function hasReplaced(record: VersionedRecord, version: Version, duplicate: Dot): boolean {
   return (
-    covers(record.clock, twin) &&
-    !record.versions.some((held) => compareDots(held.dot, twin) <= 0 && areTwins(held, version))
+    covers(record.clock, duplicate) &&
+    !record.versions.some((held) => compareDots(held.dot, duplicate) <= 0 && areDuplicates(held, version))
   );
 }
 
 /** Dots of the version's twins. */
-function twinsOf(
+function duplicatesOf(
   version: Version,
   held: readonly Version[],
   requests: KeyRequests | undefined,
 ): readonly Dot[] {
   const { requestId } = version;
   if (requestId === undefined) return none;
-  const twins: Dot[] = [];
+  const duplicates: Dot[] = [];
   for (const other of held) {
-    if (!sameDot(other.dot, version.dot) && areTwins(other, version)) twins.push(other.dot);
+    if (!sameDot(other.dot, version.dot) && areDuplicates(other, version)) duplicates.push(other.dot);
   }
-  if (requests === undefined) return twins;
+  if (requests === undefined) return duplicates;
   const { memory, recordKey } = requests;
   const others = memory.attemptsAt(recordKey, requestId).filter(({ dot }) => !sameDot(dot, version.dot));
-  if (others.length === 0) return twins;
+  if (others.length === 0) return duplicates;
   const hash = clockHash(version.clock);
   const fingerprint = memory.fingerprint(version.value);
   for (const attempt of others) {
-    if (attempt.clockHash === hash && attempt.fingerprint === fingerprint) twins.push(attempt.dot);
+    if (attempt.clockHash === hash && attempt.fingerprint === fingerprint) duplicates.push(attempt.dot);
   }
-  return twins;
+  return duplicates;
 }
 
-function areTwins(a: Version, b: Version): boolean {
+function areDuplicates(a: Version, b: Version): boolean {
   return sameRequest(a, b) && sameClock(a.clock, b.clock);
 }
 

@@ -16,9 +16,9 @@ export type BucketChange =
   | { readonly kind: 'changed'; readonly map: MapDraft }
   /** The bucket already has these settings. A new map would only delay a change that is under way. */
   | { readonly kind: 'unchanged' }
-  | BucketRefusal;
+  | BucketRejection;
 
-interface BucketRefusal {
+interface BucketRejection {
   readonly kind: 'refused';
   readonly cause: 'request' | 'state';
   readonly reason: string;
@@ -32,20 +32,20 @@ const bucketsMax = 1_000;
 
 export function addBucket(map: ClusterMap, bucket: Bucket): BucketChange {
   if (map.present.buckets.some(({ name }) => name === bucket.name)) {
-    return refused('state', `there is a bucket ${bucket.name} already`);
+    return rejected('state', `there is a bucket ${bucket.name} already`);
   }
   if (map.deleted?.some(({ name, isGone }) => name === bucket.name && !isGone) === true) {
     const reason = `a bucket ${bucket.name} was deleted, and members still drop its keys: try again when "cluster status" names it no more`;
-    return refused('state', reason);
+    return rejected('state', reason);
   }
   const count = map.present.buckets.length;
   if (count >= bucketsMax) {
     const reason = `the cluster has ${grouped(count)} buckets, and the limit is ${grouped(bucketsMax)}. Delete a bucket first`;
-    return refused('state', reason);
+    return rejected('state', reason);
   }
   const members = Math.min(...arrangementsOf(map).map((arrangement) => arrangement.members.length));
   const problem = copiesProblem(bucket.replication, members);
-  if (problem !== undefined) return refused('state', problem);
+  if (problem !== undefined) return rejected('state', problem);
   return withBuckets(map, (buckets) => [...buckets, bucket].sort((a, b) => (a.name < b.name ? -1 : 1)));
 }
 
@@ -58,7 +58,7 @@ export function changeBucket(
   // What the cluster is to be.
   const next = change === undefined || change.step === 'tidy' ? present : change.other;
   const bucket = next.buckets.find((each) => each.name === name);
-  if (bucket === undefined) return refused('request', `there is no bucket ${name}`);
+  if (bucket === undefined) return rejected('request', `there is no bucket ${name}`);
   const withSettings = (buckets: readonly Bucket[]): readonly Bucket[] =>
     buckets.map((each) => (each.name === name ? { ...each, ...settings } : each));
   if (
@@ -67,7 +67,7 @@ export function changeBucket(
     bucket.conflictPolicy === 'linearizable'
   ) {
     const reason = `${name} is linearizable, and such a bucket keeps its ${bucket.replication} copies: create another bucket`;
-    return refused('request', reason);
+    return rejected('request', reason);
   }
   if (replication === undefined || replication === bucket.replication) {
     const isSame = JSON.stringify(bucket) === JSON.stringify({ ...bucket, ...settings });
@@ -75,16 +75,16 @@ export function changeBucket(
   }
   if (change !== undefined && change.step !== 'copy') {
     const reason = 'a change is about to end: try again when "cluster status" shows none';
-    return refused('state', reason);
+    return rejected('state', reason);
   }
   const problem = copiesProblem(replication, next.members.length);
-  if (problem !== undefined) return refused('state', problem);
+  if (problem !== undefined) return rejected('state', problem);
   const other = {
     ...next,
     buckets: withSettings(next.buckets).map((each) => (each.name === name ? { ...each, replication } : each)),
   };
   if (hasSameOwners({ present, change: undefined }, { present: other, change: undefined })) {
-    return refused('state', 'this is how it was before the change that is under way: abort that');
+    return rejected('state', 'this is how it was before the change that is under way: abort that');
   }
   const changed = { ...map, present: { ...present, buckets: withSettings(present.buckets) } };
   return { kind: 'changed', map: beginChange(changed, other, { nodes: [], stores: [] }) };
@@ -97,9 +97,9 @@ export function deleteBucket(
   recentRevision: number,
   nowMicros: number,
 ): BucketChange {
-  if (name === 'default') return refused('request', 'every cluster has the bucket default');
+  if (name === 'default') return rejected('request', 'every cluster has the bucket default');
   const deleted = map.present.buckets.find((bucket) => bucket.name === name);
-  if (deleted === undefined) return refused('request', `there is no bucket ${name}`);
+  if (deleted === undefined) return rejected('request', `there is no bucket ${name}`);
   const changed = withBuckets(map, (buckets) => buckets.filter((bucket) => bucket.name !== name));
   if (changed.kind !== 'changed') return changed;
   const others = map.deleted?.filter((bucket) => bucket.name !== name) ?? [];
@@ -134,7 +134,7 @@ function withBuckets(
 ): BucketChange {
   const { present, change } = map;
   if (change?.step === 'both') {
-    return refused('state', 'owners are changing at this moment, which takes some seconds: try again then');
+    return rejected('state', 'owners are changing at this moment, which takes some seconds: try again then');
   }
   const withNew = (arrangement: Arrangement): Arrangement => ({
     ...arrangement,
@@ -149,6 +149,6 @@ function withBuckets(
   };
 }
 
-function refused(cause: BucketRefusal['cause'], reason: string): BucketRefusal {
+function rejected(cause: BucketRejection['cause'], reason: string): BucketRejection {
   return { kind: 'refused', cause, reason };
 }

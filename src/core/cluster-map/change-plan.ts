@@ -55,7 +55,7 @@ export interface PlannedMove {
 }
 
 /** Why a request cannot be carried out. */
-class Refused extends Error {
+class Rejected extends Error {
   readonly refusal: Extract<PlannedChange, { readonly kind: 'refused' }>;
   constructor(reason: string, cause: 'request' | 'state' = 'request') {
     super(reason);
@@ -68,7 +68,7 @@ export function planChange(map: ClusterMap, request: ChangeRequest, hash: Hash64
   try {
     return planned(map, request, hash);
   } catch (error) {
-    if (error instanceof Refused) return error.refusal;
+    if (error instanceof Rejected) return error.refusal;
     throw error;
   }
 }
@@ -76,7 +76,7 @@ export function planChange(map: ClusterMap, request: ChangeRequest, hash: Hash64
 function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): PlannedChange {
   const { present, change } = map;
   if (change !== undefined && change.step !== 'copy') {
-    throw new Refused(
+    throw new Rejected(
       'a change is about to end: plan the next one when "cluster status" shows none',
       'state',
     );
@@ -87,9 +87,9 @@ function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): Planned
   checkMembers(map, next);
   // Members may turn out to be lost after a change has begun that waits for them.
   const isOneLost = request.lost?.some((id) => change?.without?.includes(id) !== true) ?? false;
-  if (isSame(members, base.members) && !isOneLost) throw new Refused('this changes nothing');
+  if (isSame(members, base.members) && !isOneLost) throw new Rejected('this changes nothing');
   if (isSame(members, present.members) && hasSameCopies(next, present)) {
-    throw new Refused('this is how the cluster was before the change that is under way: abort that', 'state');
+    throw new Rejected('this is how the cluster was before the change that is under way: abort that', 'state');
   }
   const moves = movesBetween(map, present.members, members, hash);
   return { kind: 'planned', next, moves, notes: notesOn(map, next, { request, moves, hash }) };
@@ -105,7 +105,7 @@ function membersAfter(
   const take = (id: string): MapMember => {
     const member = members.get(id);
     if (member === undefined)
-      throw new Refused(`${id} is no member: members are ${[...members.keys()].join(', ')}`);
+      throw new Rejected(`${id} is no member: members are ${[...members.keys()].join(', ')}`);
     return member;
   };
   const leaving = new Set<string>();
@@ -117,7 +117,7 @@ function membersAfter(
   };
   const known = new Set<string>(membersOf(map).map(({ id }) => id));
   const join = (member: MapMember): void => {
-    if (known.has(member.id)) throw new Refused(whyTaken(map, member.id));
+    if (known.has(member.id)) throw new Rejected(whyTaken(map, member.id));
     known.add(member.id);
     members.set(member.id, member);
   };
@@ -130,20 +130,20 @@ function membersAfter(
   for (const [id, weight] of Object.entries(weights)) {
     // Written this way round so that NaN is refused, too.
     if (!(weight >= weightMin && weight <= weightMax)) {
-      throw new Refused(`the weight of ${id} must be from ${weightMin} to ${weightMax}, not ${weight}`);
+      throw new Rejected(`the weight of ${id} must be from ${weightMin} to ${weightMax}, not ${weight}`);
     }
     members.set(id, { ...take(id), weight });
   }
   for (const [id, zone] of Object.entries(zones)) {
     if (zone.length < 1 || zone.length > zoneLengthMax) {
-      throw new Refused(`the zone of ${id} must have 1 to ${zoneLengthMax} characters`);
+      throw new Rejected(`the zone of ${id} must have 1 to ${zoneLengthMax} characters`);
     }
     members.set(id, { ...take(id), zone });
   }
   for (const id of lost) {
     if (leaving.has(id) || (known.has(id) && !members.has(id))) continue;
     take(id);
-    throw new Refused(`${id} stays a member, so it cannot be lost: remove or replace it, too`);
+    throw new Rejected(`${id} stays a member, so it cannot be lost: remove or replace it, too`);
   }
   return [...members.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
 }
@@ -173,18 +173,18 @@ function checkMembers(map: ClusterMap, { members, buckets }: Arrangement): void 
   if (members.length < copies) {
     const bucket = buckets.find(({ replication }) => replication === copies)?.name;
     const of = bucket === undefined ? '' : ` of bucket ${bucket}`;
-    throw new Refused(
+    throw new Rejected(
       `${members.length} ${members.length === 1 ? 'member' : 'members'} cannot hold the ${copies} copies${of}: add other nodes in the same plan, or lower the copies first`,
     );
   }
   const { partitions, replication } = map;
   const [problem] = layoutProblems({ version: map.number + 1, members, replication, partitions });
-  if (problem !== undefined) throw new Refused(problem.text);
+  if (problem !== undefined) throw new Rejected(problem.text);
   const byAddress = new Map<string, string>();
   for (const { id, host, peerPort } of members) {
     const address = `${host}:${peerPort}`;
     const other = byAddress.get(address);
-    if (other !== undefined) throw new Refused(`${other} and ${id} have the same address, ${address}`);
+    if (other !== undefined) throw new Rejected(`${other} and ${id} have the same address, ${address}`);
     byAddress.set(address, id);
   }
 }

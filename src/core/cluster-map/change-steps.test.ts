@@ -58,17 +58,17 @@ function after(map: ClusterMap, changes = {}, awayMs = 0): ClusterMap | readonly
 }
 
 const both = after(copy) as ClusterMap;
-const tidy = after(both) as ClusterMap;
+const cleanUp = after(both) as ClusterMap;
 
 test('a change goes through copy, both and tidy, and the store of a node that left may not come back', () => {
-  expect([copy, both, tidy].map(({ number, change }) => [number, change?.step])).toEqual([
+  expect([copy, both, cleanUp].map(({ number, change }) => [number, change?.step])).toEqual([
     [2, 'copy'],
     [3, 'both'],
     [4, 'tidy'],
   ]);
   expect(both.present).toEqual(settled.present);
-  expect([tidy.present, tidy.change?.other]).toEqual([arrangement('n2 n3'), settled.present]);
-  expect(after(tidy)).toMatchObject({ number: 5, present: tidy.present, change: undefined, lost: [1] });
+  expect([cleanUp.present, cleanUp.change?.other]).toEqual([arrangement('n2 n3'), settled.present]);
+  expect(after(cleanUp)).toMatchObject({ number: 5, present: cleanUp.present, change: undefined, lost: [1] });
 });
 
 test('the map after a change notes how far the stores of those that stay have settled, and keeps what was noted before', () => {
@@ -77,7 +77,7 @@ test('the map after a change notes how far the stores of those that stay have se
     { store: 2, newest: 5 },
     { store: 3, newest: 6 },
   ];
-  const done = after(tidy, said) as ClusterMap;
+  const done = after(cleanUp, said) as ClusterMap;
   expect(done.settled).toEqual(noted);
   const again = decided(beginChange(done, arrangement('n2 n3 n4'), none));
   expect(again.settled).toEqual(noted);
@@ -95,13 +95,13 @@ test('each step waits for all who have a part in it', () => {
     'n2 is yet to take map 2',
   ]);
   expect(after(both, { n1: busy })).toEqual(['n1: copies partition 7']);
-  expect(after(tidy, { n1: busy })).toEqual(['n1: copies partition 7']);
+  expect(after(cleanUp, { n1: busy })).toEqual(['n1: copies partition 7']);
 });
 
 test('a member that is away for ten seconds takes the change back to copy', () => {
   expect(after(both, { n1: undefined }, 9_999)).toEqual(['n1 cannot be reached']);
   expect(after(both, { n1: undefined }, 10_000)).toMatchObject({ number: 4, change: { step: 'copy' } });
-  expect(after(tidy, { n1: undefined }, 99_999)).toEqual(['n1 cannot be reached']);
+  expect(after(cleanUp, { n1: undefined }, 99_999)).toEqual(['n1 cannot be reached']);
 });
 
 test('nobody waits for a lost member', () => {

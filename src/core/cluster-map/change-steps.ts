@@ -7,7 +7,7 @@
  * present owners, also from `copy`: members have copied records that they will not own, and have to drop them before the cluster may
  * forget a deletion of them.
  *
- * These functions name no deciders: `chooseDeciders` does, for each map.
+ * These functions name no deciders: `chooseVoters` does, for each map.
  */
 
 import { assert } from '../assert.ts';
@@ -102,9 +102,9 @@ export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports):
     case 'copy':
       return { kind: 'due', map: followedBy(map, { present, change: { ...change, step: 'both' } }) };
     case 'both': {
-      const tidy: LayoutChange = { ...change, step: 'tidy', other: present };
+      const cleanUp: LayoutChange = { ...change, step: 'tidy', other: present };
       const replication = usualCopies(map, other);
-      return { kind: 'due', map: followedBy(map, { present: other, change: tidy, replication }) };
+      return { kind: 'due', map: followedBy(map, { present: other, change: cleanUp, replication }) };
     }
     case 'tidy': {
       const staying = new Set(present.members.map(({ id }) => id));

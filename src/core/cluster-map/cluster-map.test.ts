@@ -41,13 +41,13 @@ test('next owners are sent writes under copy, and count beside the present ones 
   expect(partitionOwners(present, 'copy', next)).toEqual({
     homes: present,
     groups: [present],
-    makers: present,
+    coordinatingReplicas: present,
     learners: nodes('n4'),
   });
   expect(partitionOwners(present, 'both', next)).toEqual({
     homes: nodes('n1 n2 n3 n4'),
     groups: [present, next],
-    makers: present,
+    coordinatingReplicas: present,
     learners: [],
   });
 });

@@ -40,7 +40,7 @@ export interface LayoutChange {
 }
 
 /** A decider is a data store and not a node: a node with an empty disk has another store, and no vote. */
-export interface Decider {
+export interface VoterEntry {
   readonly node: NodeId;
   /** The replica id of its store. */
   readonly store: number;
@@ -50,7 +50,7 @@ export interface Decider {
  * The data store that votes for a member on linearizable keys. Another store of the member has forgotten what it promised and acknowledged, so
  * it has no vote until a map names it.
  */
-export interface VotingStore extends Decider {
+export interface VotingStore extends VoterEntry {
   /**
    * Takes the place of `store`, which is lost. Until it holds all that the other owners hold, a decision needs a majority with the one and a
    * majority with the other.
@@ -83,7 +83,7 @@ export interface ClusterMap {
   readonly present: Arrangement;
   readonly change: LayoutChange | undefined;
   /** Those who decide the next map. Empty in map 1: all members do, and each of them has to agree. */
-  readonly deciders: readonly Decider[];
+  readonly deciders: readonly VoterEntry[];
   /** Stores that were declared lost, by replica id. None of them may come back. */
   readonly lost: readonly number[];
   /** See `settled-stores.ts`. Missing until a change has ended. */
@@ -113,7 +113,7 @@ export interface PartitionOwners {
   /** The sets of nodes among which a level must be met: one, or two under `both`. */
   readonly groups: readonly (readonly NodeId[])[];
   /** The nodes that make new versions. */
-  readonly makers: readonly NodeId[];
+  readonly coordinatingReplicas: readonly NodeId[];
   /** Next owners that get every write but do not count yet. */
   readonly learners: readonly NodeId[];
 }
@@ -134,12 +134,12 @@ export function partitionOwners(
   step: ChangeStep | undefined,
   other: readonly NodeId[] | undefined,
 ): PartitionOwners {
-  const settled = { homes: present, groups: [present], makers: present, learners: nobody };
+  const settled = { homes: present, groups: [present], coordinatingReplicas: present, learners: nobody };
   if (step === undefined || step === 'tidy' || other === undefined) return settled;
   const added = other.filter((node) => !present.includes(node));
   if (added.length === 0 && other.length === present.length) return settled;
   if (step === 'copy') return { ...settled, learners: added };
-  return { homes: [...present, ...added], groups: [present, other], makers: present, learners: nobody };
+  return { homes: [...present, ...added], groups: [present, other], coordinatingReplicas: present, learners: nobody };
 }
 
 /** The text in which a map is stored and sent. These names may not change. */

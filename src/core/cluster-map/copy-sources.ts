@@ -22,7 +22,7 @@ export function copySources(
   { isUp, latencyMs }: ReachableNodes,
   partition: PartitionId,
 ): readonly NodeId[] {
-  const ofAll = owners[0]?.filter((node) => owners.every((homes) => homes.includes(node))) ?? [];
+  const ofAll = owners[0]?.filter((node) => owners.every((replicas) => replicas.includes(node))) ?? [];
   const nodes = (ofAll.length > 0 ? ofAll : [...new Set(owners.flat())]).filter(isUp);
   const nearMs = nearFactor * Math.min(...nodes.map(latencyMs)) + 1;
   const near = nodes.filter((node) => latencyMs(node) <= nearMs);

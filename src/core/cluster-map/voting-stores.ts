@@ -49,7 +49,7 @@ export interface KnownStores {
 /** The voters of the map that `draft` describes, or `undefined` if it needs none. */
 export function votersOf(
   draft: Buckets & Pick<ClusterMap, 'lost' | 'voters'>,
-  { storeOf, isLevel }: KnownStores,
+  { storeOf, isLevel: isInSync }: KnownStores,
 ): readonly VotingStore[] | undefined {
   const { present, change, lost, voters: before } = draft;
   if (before === undefined && !hasLinearizableBuckets(draft)) return undefined;
@@ -69,7 +69,7 @@ export function votersOf(
     if (!isUsable) return [lostStore];
     // It owns nothing yet. Or it is alone, and whatever it has is all there is.
     if (!owners.has(node) || members.length === 1) return [{ node, store }];
-    if (known.next === store && isLevel(store)) return [{ node, store }];
+    if (known.next === store && isInSync(store)) return [{ node, store }];
     return [{ ...lostStore, next: store }];
   });
 }

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import { nodeId } from '../identity.ts';
 import {
-  answersNeeded,
+  responsesNeeded,
   type ConsistencyLevel,
   quorumOf,
   requirementOf,
-  restoreAnswersOf,
+  restoreResponsesOf,
 } from './consistency-level.ts';
 
 /** Answers needed with N = 1, 2, 3, 4, 5; `-`: refused. */
@@ -31,8 +31,8 @@ for (const [level, reads, writes] of table) {
       ['write', writes],
     ] as const) {
       const needed = sizes.map((n) => {
-        const requirement = answersNeeded({ kind: 'level', level }, n, operation);
-        return requirement.kind === 'invalid' ? '-' : requirement.answers;
+        const requirement = responsesNeeded({ kind: 'level', level }, n, operation);
+        return requirement.kind === 'invalid' ? '-' : requirement.responses;
       });
       expect([operation, needed.join(' ')]).toEqual([operation, expected]);
     }
@@ -41,7 +41,7 @@ for (const [level, reads, writes] of table) {
 
 test('a hint counts for a write at ANY and for nothing else', () => {
   for (const [level] of table) {
-    const requirement = answersNeeded({ kind: 'level', level }, 3, 'write');
+    const requirement = responsesNeeded({ kind: 'level', level }, 3, 'write');
     expect([level, requirement.kind === 'required' && requirement.hintCounts]).toEqual([
       level,
       level === 'any',
@@ -52,8 +52,8 @@ test('a hint counts for a write at ANY and for nothing else', () => {
 test('an explicit number of replicas is from 1 to N', () => {
   for (const n of sizes) {
     for (const count of [0, 1, n, n + 1, -1, 1.5, Number.NaN]) {
-      const requirement = answersNeeded({ kind: 'replicas', count }, n, 'read');
-      if (count === 1 || count === n) expect(requirement).toMatchObject({ kind: 'required', answers: count });
+      const requirement = responsesNeeded({ kind: 'replicas', count }, n, 'read');
+      if (count === 1 || count === n) expect(requirement).toMatchObject({ kind: 'required', responses: count });
       else expect(requirement.kind).toBe('invalid');
     }
   }
@@ -69,7 +69,7 @@ test('of every quorum with a damaged replica one is among those that restore it'
     const inQuorum = quorumOf(n) - 1;
     // The worst case: those heard are all those that were not in the quorum, and then some.
     const notInQuorum = others - inQuorum;
-    const needed = restoreAnswersOf(n);
+    const needed = restoreResponsesOf(n);
     expect(needed).toBeLessThanOrEqual(others);
     if (inQuorum > 0) expect(needed).toBe(notInQuorum + 1);
     else expect(needed).toBe(others);
@@ -81,8 +81,8 @@ test('a level is needed of each set of owners, and of all of a set that has fewe
   expect(requirementOf({ kind: 'level', level: 'quorum' }, owners, 'read')).toEqual({
     kind: 'required',
     groups: [
-      { nodes: owners[0], answers: 2 },
-      { nodes: owners[1], answers: 3 },
+      { nodes: owners[0], responses: 2 },
+      { nodes: owners[1], responses: 3 },
     ],
     hintCounts: false,
   });
@@ -92,7 +92,7 @@ test('a level is needed of each set of owners, and of all of a set that has fewe
     { kind: 'replicas', count: 3 },
   ] as const) {
     expect(requirementOf(strength, owners, 'write')).toMatchObject({
-      groups: [{ answers: 2 }, { answers: 3 }],
+      groups: [{ responses: 2 }, { responses: 3 }],
     });
   }
   expect(requirementOf({ kind: 'level', level: 'any' }, owners, 'read')).toMatchObject({ kind: 'invalid' });

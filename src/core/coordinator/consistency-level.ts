@@ -32,24 +32,24 @@ export function areSameStrengths(one: Strength, other: Strength): boolean {
 }
 
 /** Nodes of which a certain number must answer. */
-export interface AnswerGroup {
+export interface ResponseGroup {
   readonly nodes: readonly NodeId[];
-  readonly answers: number;
+  readonly responses: number;
 }
 
 export type Requirement =
   | {
       readonly kind: 'required';
       /** At least one. Each of them must have its answers. */
-      readonly groups: readonly AnswerGroup[];
+      readonly groups: readonly ResponseGroup[];
       /** True for ANY: a hint stored durably counts as an answer. */
       readonly hintCounts: boolean;
     }
   | InvalidLevel;
 
 /** What a level needs of N replicas. */
-export type AnswersNeeded =
-  | { readonly kind: 'required'; readonly answers: number; readonly hintCounts: boolean }
+export type ResponsesNeeded =
+  | { readonly kind: 'required'; readonly responses: number; readonly hintCounts: boolean }
   | InvalidLevel;
 
 export interface InvalidLevel {
@@ -66,18 +66,18 @@ export function quorumOf(n: number): number {
  * How many of the N - 1 other replicas must have answered, intact, before their records may replace a damaged one. Then at least
  * one replica of every majority that the damaged replica was part of has answered, so nothing that it acknowledged is forgotten.
  */
-export function restoreAnswersOf(n: number): number {
+export function restoreResponsesOf(n: number): number {
   return Math.min(n - 1, n - quorumOf(n) + 1);
 }
 
 /** The same for each set of owners. A damaged replica needs the answers of the sets to which it belongs. */
-export function restoreGroupsOf(owners: readonly (readonly NodeId[])[]): readonly AnswerGroup[] {
-  return owners.map((nodes) => ({ nodes, answers: restoreAnswersOf(nodes.length) }));
+export function restoreGroupsOf(owners: readonly (readonly NodeId[])[]): readonly ResponseGroup[] {
+  return owners.map((nodes) => ({ nodes, responses: restoreResponsesOf(nodes.length) }));
 }
 
 /** A majority of each set of owners. */
-export function quorumGroupsOf(owners: readonly (readonly NodeId[])[]): readonly AnswerGroup[] {
-  return owners.map((nodes) => ({ nodes, answers: quorumOf(nodes.length) }));
+export function quorumGroupsOf(owners: readonly (readonly NodeId[])[]): readonly ResponseGroup[] {
+  return owners.map((nodes) => ({ nodes, responses: quorumOf(nodes.length) }));
 }
 
 /**
@@ -90,13 +90,13 @@ export function requirementOf(
   operation: 'read' | 'write',
 ): Requirement {
   // Created with its final length, because every operation makes one, and a growing list reserves room for 17.
-  const groups = new Array<AnswerGroup>(owners.length);
+  const groups = new Array<ResponseGroup>(owners.length);
   let hintCounts = false;
   for (let at = 0; at < owners.length; at++) {
     const nodes = owners[at] as readonly NodeId[];
-    const needed = answersNeeded(strengthWithin(strength, nodes.length), nodes.length, operation);
+    const needed = responsesNeeded(strengthWithin(strength, nodes.length), nodes.length, operation);
     if (needed.kind === 'invalid') return needed;
-    groups[at] = { nodes, answers: needed.answers };
+    groups[at] = { nodes, responses: needed.responses };
     hintCounts = needed.hintCounts;
   }
   return { kind: 'required', groups, hintCounts };
@@ -109,7 +109,7 @@ function strengthWithin(strength: Strength, n: number): Strength {
 }
 
 /** How many nodes of a group are among those that `has` knows. */
-export function countIn({ nodes }: AnswerGroup, has: (node: NodeId) => boolean): number {
+export function countIn({ nodes }: ResponseGroup, has: (node: NodeId) => boolean): number {
   let count = 0;
   for (const node of nodes) if (has(node)) count++;
   return count;
@@ -117,26 +117,26 @@ export function countIn({ nodes }: AnswerGroup, has: (node: NodeId) => boolean):
 
 /** The first group that still lacks answers after the nodes that `has` knows have answered. `undefined`: the level is met. */
 export function lackingGroup(
-  groups: readonly AnswerGroup[],
+  groups: readonly ResponseGroup[],
   has: (node: NodeId) => boolean,
-): AnswerGroup | undefined {
-  for (const group of groups) if (countIn(group, has) < group.answers) return group;
+): ResponseGroup | undefined {
+  for (const group of groups) if (countIn(group, has) < group.responses) return group;
   return undefined;
 }
 
 /** Nodes are counted as bits, by their index in a list of at most this many. */
-export const homesMax = 30;
+export const replicasMax = 30;
 export const allBits = -1;
 
 /** Of each group, the bits of its nodes by their places in `order`. `undefined`: there is one group, and all nodes are in it. */
 export function bitsOfGroups(
-  groups: readonly AnswerGroup[],
+  groups: readonly ResponseGroup[],
   order: readonly NodeId[],
 ): readonly number[] | undefined {
   return groups.length === 1 ? undefined : groups.map((group) => bitsOfGroup(group, order));
 }
 
-function bitsOfGroup({ nodes }: AnswerGroup, order: readonly NodeId[]): number {
+function bitsOfGroup({ nodes }: ResponseGroup, order: readonly NodeId[]): number {
   let bits = 0;
   for (const [at, node] of order.entries()) if (nodes.includes(node)) bits |= 1 << at;
   return bits;
@@ -150,22 +150,22 @@ export function countBits(bits: number): number {
 }
 
 /** The answers that the most demanding group needs. */
-export function mostAnswers(groups: readonly AnswerGroup[]): number {
+export function mostResponses(groups: readonly ResponseGroup[]): number {
   let most = 0;
-  for (const { answers } of groups) if (answers > most) most = answers;
+  for (const { responses } of groups) if (responses > most) most = responses;
   return most;
 }
 
 /** This level of reads, or QUORUM if that asks more of N replicas. */
 export function quorumAtLeast(level: ConsistencyLevel, n: number): Strength {
   const wanted: Strength = { kind: 'level', level };
-  const needed = answersNeeded(wanted, n, 'read');
-  const isEnough = needed.kind === 'required' && needed.answers >= quorumOf(n);
+  const needed = responsesNeeded(wanted, n, 'read');
+  const isEnough = needed.kind === 'required' && needed.responses >= quorumOf(n);
   return isEnough ? wanted : { kind: 'level', level: 'quorum' };
 }
 
 /** Answers that `strength` needs from N replicas. A level above N is invalid, never silently lowered. */
-export function answersNeeded(strength: Strength, n: number, operation: 'read' | 'write'): AnswersNeeded {
+export function responsesNeeded(strength: Strength, n: number, operation: 'read' | 'write'): ResponsesNeeded {
   if (strength.kind === 'replicas') {
     const { count } = strength;
     if (Number.isInteger(count) && count >= 1 && count <= n) return required(count);
@@ -176,7 +176,7 @@ export function answersNeeded(strength: Strength, n: number, operation: 'read' |
   }
   switch (strength.level) {
     case 'any':
-      if (operation === 'write') return { kind: 'required', answers: 1, hintCounts: true };
+      if (operation === 'write') return { kind: 'required', responses: 1, hintCounts: true };
       return {
         kind: 'invalid',
         problem: 'level ANY is for writes only: a hint cannot be read',
@@ -204,14 +204,14 @@ export function answersNeeded(strength: Strength, n: number, operation: 'read' |
   }
 }
 
-function required(answers: number): AnswersNeeded {
-  return { kind: 'required', answers, hintCounts: false };
+function required(responses: number): ResponsesNeeded {
+  return { kind: 'required', responses, hintCounts: false };
 }
 
-function atMost(answers: number, n: number, name: string): AnswersNeeded {
-  if (answers <= n) return required(answers);
+function atMost(responses: number, n: number, name: string): ResponsesNeeded {
+  if (responses <= n) return required(responses);
   return {
     kind: 'invalid',
-    problem: `level ${name} needs ${answers} replicas, the bucket has ${n}`,
+    problem: `level ${name} needs ${responses} replicas, the bucket has ${n}`,
   };
 }

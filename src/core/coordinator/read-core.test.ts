@@ -58,20 +58,20 @@ interface Shape extends Partial<ReadCoreOptions> {
   /** The candidates, which are all homes there are. */
   readonly nodes?: string;
   readonly required?: number;
-  readonly restoreAnswers?: number;
+  readonly restoreResponses?: number;
 }
 
 function coreOf(options: Shape = {}): ReadCore {
-  const { nodes = 'ABC', required = 2, restoreAnswers = 2, ...rest } = options;
+  const { nodes = 'ABC', required = 2, restoreResponses = 2, ...rest } = options;
   const candidates = [...nodes].map(nodeId);
   return new ReadCore({
     candidates,
-    groups: [{ nodes: candidates, answers: required }],
+    groups: [{ nodes: candidates, responses: required }],
     blockingRepair: true,
     minContext: undefined,
     policy: 'siblings',
     digestOf: (record) => digestOf(lettersOf(record)),
-    restoreFrom: [{ nodes: candidates, answers: restoreAnswers }],
+    restoreFrom: [{ nodes: candidates, responses: restoreResponses }],
     ...rest,
   });
 }
@@ -89,9 +89,9 @@ function play(core: ReadCore, scenario: string): void {
     if (event === 'hedge') steps = [showStep(core.hedge())];
     else {
       if (event.startsWith('weaken'))
-        core.weaken([{ nodes: [...'ABC'].map(nodeId), answers: Number(event.slice(7)) }], false);
-      else if (event[1] === ':') core.answeredRecord(node, recordOf(text), digestOf(text));
-      else if (event[1] === '#') core.answeredDigest(node, digestOf(text));
+        core.weaken([{ nodes: [...'ABC'].map(nodeId), responses: Number(event.slice(7)) }], false);
+      else if (event[1] === ':') core.responseRecord(node, recordOf(text), digestOf(text));
+      else if (event[1] === '#') core.responseDigest(node, digestOf(text));
       else if (event[1] === '!') core.failed(node, text as 'lost');
       else if (event[1] === '+') core.repaired(node);
       // As the shell does: after a repair the next step may be an answer already.
@@ -201,12 +201,12 @@ const scenarios: readonly (readonly [string, Shape, string])[] = [
   ],
   [
     'a damaged replica is restored only from enough intact ones',
-    { required: 1, restoreAnswers: 2 },
+    { required: 1, restoreResponses: 2 },
     'start -> ask A/\n A! record-damaged -> ask B/\n B: x -> answer x',
   ],
   [
     'one copy: what is damaged is an error, not an absence',
-    { nodes: 'A', required: 1, restoreAnswers: 0 },
+    { nodes: 'A', required: 1, restoreResponses: 0 },
     'start -> ask A/\n A! record-damaged -> unmet',
   ],
   ['fewer candidates than answers needed', { nodes: 'A' }, 'start -> unmet'],

@@ -3,7 +3,7 @@
  * to fetch, which replica to repair, and what to answer. Compare riak_kv_get_core, and Cassandra's blocking read repair.
  *
  * - One replica is asked for the record, and the others for a digest of it.
- * - Each group of the level must have its answers (`AnswerGroup`).
+ * - Each group of the level must have its answers (`ResponseGroup`).
  * - From a quorum upwards, replicas that lack something are repaired before the answer, until as many of each group hold the answer
  *   as the level needs. So two quorum reads in order never go back.
  */
@@ -14,12 +14,12 @@ import { type CausalContext, clockReaches, mergeRecords, type VersionedRecord } 
 import type { NodeId } from '../identity.ts';
 import type { ConflictPolicy } from '../layout/bucket.ts';
 import {
-  type AnswerGroup,
+  type ResponseGroup,
   allBits,
   bitsOfGroups,
   countBits,
   countIn,
-  homesMax,
+  replicasMax,
   lackingGroup,
 } from './consistency-level.ts';
 import type { ReplicaFailure, ReplicaFailureReason } from './failure.ts';
@@ -42,7 +42,7 @@ export interface ReadCoreOptions {
   /** Home replicas that are up, the best first. No other node is ever asked. */
   readonly candidates: readonly NodeId[];
   /** The answers needed. Absence is an answer like any other. */
-  readonly groups: readonly AnswerGroup[];
+  readonly groups: readonly ResponseGroup[];
   /** Repair before answering: true from a quorum upwards. */
   readonly blockingRepair: boolean;
   /** The answer must include this. */
@@ -53,7 +53,7 @@ export interface ReadCoreOptions {
    * How many intact replicas must have answered before their merged record replaces a damaged one. `undefined`: damaged records
    * stay.
    */
-  readonly restoreFrom: readonly AnswerGroup[] | undefined;
+  readonly restoreFrom: readonly ResponseGroup[] | undefined;
 }
 
 const none: readonly never[] = [];
@@ -64,7 +64,7 @@ export interface Held {
   readonly digest: Digest;
 }
 
-interface Answer {
+interface Response {
   readonly digest: Digest;
   /** What the replica held when it was asked. `digest` changes with repairs. */
   readonly firstDigest: Digest;
@@ -81,41 +81,41 @@ export class ReadCore {
   #awaitedBits = 0;
   /** Those of the awaited replicas whose digest is known and whose record is being fetched. */
   #fetchingBits = 0;
-  #answeredBits = 0;
+  #respondedBits = 0;
   #failedBits = 0;
-  readonly #answers = new Map<NodeId, Answer>();
+  readonly #responses = new Map<NodeId, Response>();
   /** This and the next three are created when they are needed, because most reads have none. */
   #failures: ReplicaFailure[] | undefined;
   /** Replicas whose record failed its checksum. That is no answer, but they get the merged record with every repair. */
-  #damaged: Set<NodeId> | undefined;
+  #corrupt: Set<NodeId> | undefined;
   /** The record to which a damaged replica was restored. `undefined`: it failed to take it. */
   #restored: Map<NodeId, Digest | undefined> | undefined;
   /** The merged record that each replica was sent, until it confirms. A later answer may have changed the merge since. */
   #repairing: Map<NodeId, Held> | undefined;
-  #groups: readonly AnswerGroup[];
+  #groups: readonly ResponseGroup[];
   #groupBits: readonly number[] | undefined;
   #blockingRepair: boolean;
   #merged: Held | undefined;
 
   constructor(options: ReadCoreOptions) {
     this.#options = options;
-    assert(options.candidates.length <= homesMax, 'a key has at most 30 homes');
+    assert(options.candidates.length <= replicasMax, 'a key has at most 30 homes');
     this.#groups = options.groups;
     this.#groupBits = bitsOfGroups(options.groups, options.candidates);
     this.#blockingRepair = options.blockingRepair;
   }
 
   /** A replica sent its record (`undefined`: it holds nothing). */
-  answeredRecord(from: NodeId, record: VersionedRecord | undefined, digest: Digest): void {
+  responseRecord(from: NodeId, record: VersionedRecord | undefined, digest: Digest): void {
     const bit = this.#endWait(from);
     if (bit === 0) return;
-    this.#answeredBits |= bit;
-    this.#answers.set(from, { digest, firstDigest: digest, full: true, record });
+    this.#respondedBits |= bit;
+    this.#responses.set(from, { digest, firstDigest: digest, full: true, record });
     this.#merged = undefined;
   }
 
   /** A replica sent only its digest. */
-  answeredDigest(from: NodeId, digest: Digest): void {
+  responseDigest(from: NodeId, digest: Digest): void {
     const bit = this.#bitOf(from);
     if ((this.#awaitedBits & bit) === 0) return;
     if ((this.#fetchingBits & bit) !== 0) {
@@ -124,30 +124,30 @@ export class ReadCore {
       return;
     }
     this.#awaitedBits &= ~bit;
-    this.#answeredBits |= bit;
+    this.#respondedBits |= bit;
     const full = digest === absentDigest;
-    this.#answers.set(from, { digest, firstDigest: digest, full, record: undefined });
+    this.#responses.set(from, { digest, firstDigest: digest, full, record: undefined });
     this.#merged = undefined;
   }
 
   /** The last question to a replica failed, either for its record or for a repair. */
   failed(from: NodeId, reason: ReplicaFailureReason): void {
-    const refusedRepair = this.#repairing?.delete(from) ?? false;
-    if (refusedRepair && this.#damaged?.has(from)) {
+    const rejectedRepair = this.#repairing?.delete(from) ?? false;
+    if (rejectedRepair && this.#corrupt?.has(from)) {
       this.#setRestored(from, undefined);
       return;
     }
-    if (!refusedRepair && this.#endWait(from) === 0) return;
+    if (!rejectedRepair && this.#endWait(from) === 0) return;
     const bit = this.#bitOf(from);
     // Its record may still be on its way. Nobody waits for it any more, and it does not count if it arrives.
     this.#awaitedBits &= ~bit;
     this.#fetchingBits &= ~bit;
-    this.#answers.delete(from);
-    this.#answeredBits &= ~bit;
+    this.#responses.delete(from);
+    this.#respondedBits &= ~bit;
     this.#failedBits |= bit;
     if (reason === 'record-damaged') {
-      this.#damaged ??= new Set();
-      this.#damaged.add(from);
+      this.#corrupt ??= new Set();
+      this.#corrupt.add(from);
     }
     this.#failures ??= [];
     this.#failures.push({ node: from, reason });
@@ -162,40 +162,40 @@ export class ReadCore {
     const sent = this.#repairing?.get(from);
     if (sent === undefined) return;
     this.#repairing?.delete(from);
-    if (this.#damaged?.has(from)) {
+    if (this.#corrupt?.has(from)) {
       this.#setRestored(from, (held ?? sent).digest);
       return;
     }
-    const answer = this.#answers.get(from);
-    if (answer === undefined) return;
+    const response = this.#responses.get(from);
+    if (response === undefined) return;
     // It holds what it was sent, but not what has been learned since. It gets that next.
-    this.#answers.set(from, { ...(held ?? sent), firstDigest: answer.firstDigest, full: true });
+    this.#responses.set(from, { ...(held ?? sent), firstDigest: response.firstDigest, full: true });
     this.#merged = undefined;
   }
 
   /** Whether the node's record failed its checksum, so that a repair replaces it. */
-  isDamaged(node: NodeId): boolean {
-    return this.#damaged?.has(node) === true;
+  isCorrupt(node: NodeId): boolean {
+    return this.#corrupt?.has(node) === true;
   }
 
   /** Whether enough intact replicas have answered for their merge to replace a damaged record of this node: see `restoreGroupsOf`. */
-  canRestore(node: NodeId, restoreFrom: readonly AnswerGroup[]): boolean {
+  canRestore(node: NodeId, restoreFrom: readonly ResponseGroup[]): boolean {
     const groups = restoreFrom.filter(({ nodes }) => nodes.includes(node));
-    return lackingGroup(groups, (other) => this.#answers.has(other)) === undefined;
+    return lackingGroup(groups, (other) => this.#responses.has(other)) === undefined;
   }
 
   /** Whether enough intact replicas of each group have answered. */
-  hasAnswers(groups: readonly AnswerGroup[]): boolean {
-    return lackingGroup(groups, (node) => this.#answers.has(node)) === undefined;
+  hasResponses(groups: readonly ResponseGroup[]): boolean {
+    return lackingGroup(groups, (node) => this.#responses.has(node)) === undefined;
   }
 
   /** Whether a replica holds the merge of all answers. */
   holdsMerge(node: NodeId): boolean {
-    return this.#answers.get(node)?.digest === this.#merge().digest;
+    return this.#responses.get(node)?.digest === this.#merge().digest;
   }
 
   /** Settles for a weaker level that the request accepts. The answers so far count. */
-  weaken(groups: readonly AnswerGroup[], blockingRepair: boolean): void {
+  weaken(groups: readonly ResponseGroup[], blockingRepair: boolean): void {
     this.#groups = groups;
     this.#groupBits = bitsOfGroups(groups, this.#options.candidates);
     this.#blockingRepair = blockingRepair;
@@ -214,7 +214,7 @@ export class ReadCore {
       if (more === undefined) return { kind: 'unmet' };
       return this.#askedBits === 0 ? this.#start(more) : this.#ask(more);
     }
-    if (!this.#isMetBy(this.#answeredBits)) return { kind: 'wait' };
+    if (!this.#isMetBy(this.#respondedBits)) return { kind: 'wait' };
 
     const fetch = this.#toFetch();
     if (fetch.length > 0) {
@@ -238,10 +238,10 @@ export class ReadCore {
   behind(): readonly NodeId[] {
     const { digest } = this.#merge();
     const nodes: NodeId[] = [];
-    for (const [node, answer] of this.#answers) {
-      if (answer.digest !== digest && !this.#repairing?.has(node)) nodes.push(node);
+    for (const [node, response] of this.#responses) {
+      if (response.digest !== digest && !this.#repairing?.has(node)) nodes.push(node);
     }
-    for (const node of this.#damaged ?? none) {
+    for (const node of this.#corrupt ?? none) {
       if (this.#restored?.get(node) !== digest && !this.#repairing?.has(node)) nodes.push(node);
     }
     return nodes;
@@ -251,7 +251,7 @@ export class ReadCore {
   get agreed(): number {
     const { digest } = this.#merge();
     let count = 0;
-    for (const answer of this.#answers.values()) if (answer.firstDigest === digest) count++;
+    for (const response of this.#responses.values()) if (response.firstDigest === digest) count++;
     return count;
   }
 
@@ -264,14 +264,14 @@ export class ReadCore {
   }
 
   get answered(): number {
-    return this.#answers.size;
+    return this.#responses.size;
   }
 
   /** What the first group that lacks answers needs, and how many it has. The first group of all, when none lacks any. */
   get shortfall(): { readonly required: number; readonly answered: number } {
-    const hasAnswered = (node: NodeId): boolean => this.#answers.has(node);
-    const group = lackingGroup(this.#groups, hasAnswered) ?? (this.#groups[0] as AnswerGroup);
-    return { required: group.answers, answered: countIn(group, hasAnswered) };
+    const hasResponded = (node: NodeId): boolean => this.#responses.has(node);
+    const group = lackingGroup(this.#groups, hasResponded) ?? (this.#groups[0] as ResponseGroup);
+    return { required: group.responses, answered: countIn(group, hasResponded) };
   }
 
   get failures(): readonly ReplicaFailure[] {
@@ -287,7 +287,7 @@ export class ReadCore {
   #reach(): ReadStep {
     const rest = this.#unasked(this.#options.candidates.length);
     if (rest.length > 0) return this.#ask(rest);
-    return this.#answers.size + this.failures.length < this.asked
+    return this.#responses.size + this.failures.length < this.asked
       ? { kind: 'wait' }
       : { kind: 'context-not-reached' };
   }
@@ -300,12 +300,12 @@ export class ReadCore {
     if (record === undefined) return { kind: 'answer', record };
     const behind: NodeId[] = [];
     let holderBits = 0;
-    for (const [node, answer] of this.#answers) {
-      if (answer.digest === digest) holderBits |= this.#bitOf(node);
+    for (const [node, response] of this.#responses) {
+      if (response.digest === digest) holderBits |= this.#bitOf(node);
       else if (!this.#repairing?.has(node)) behind.push(node);
     }
     const { restoreFrom } = this.#options;
-    for (const node of this.#damaged ?? none) {
+    for (const node of this.#corrupt ?? none) {
       if (restoreFrom === undefined || !this.canRestore(node, restoreFrom)) continue;
       if (this.#repairing?.has(node)) continue;
       const tried = this.#restored?.has(node);
@@ -327,14 +327,14 @@ export class ReadCore {
    */
   #toFetch(): NodeId[] {
     const known = new Set<Digest>();
-    for (const answer of this.#answers.values()) {
+    for (const response of this.#responses.values()) {
       // A repaired replica holds more than it answered, and its answer is part of the merged record.
-      if (answer.full) known.add(answer.digest).add(answer.firstDigest);
+      if (response.full) known.add(response.digest).add(response.firstDigest);
     }
     const nodes: NodeId[] = [];
-    for (const [node, answer] of this.#answers) {
-      if (answer.full || known.has(answer.digest) || (this.#fetchingBits & this.#bitOf(node)) !== 0) continue;
-      known.add(answer.digest);
+    for (const [node, response] of this.#responses) {
+      if (response.full || known.has(response.digest) || (this.#fetchingBits & this.#bitOf(node)) !== 0) continue;
+      known.add(response.digest);
       nodes.push(node);
     }
     return nodes;
@@ -344,16 +344,16 @@ export class ReadCore {
     if (this.#merged !== undefined) return this.#merged;
     let record: VersionedRecord | undefined;
     let digest = absentDigest;
-    for (const answer of this.#answers.values()) {
-      if (answer.record === undefined) continue;
+    for (const response of this.#responses.values()) {
+      if (response.record === undefined) continue;
       if (record === undefined) {
-        record = answer.record;
-        digest = answer.digest;
+        record = response.record;
+        digest = response.digest;
         continue;
       }
-      const merged = mergeRecords(record, answer.record, this.#options.policy);
+      const merged = mergeRecords(record, response.record, this.#options.policy);
       if (merged === record) continue;
-      digest = merged === answer.record ? answer.digest : this.#options.digestOf(merged);
+      digest = merged === response.record ? response.digest : this.#options.digestOf(merged);
       record = merged;
     }
     this.#merged = { record, digest };
@@ -391,7 +391,7 @@ export class ReadCore {
       if (((this.#askedBits | bits) & bit) !== 0) continue;
       let helps = 0;
       for (let at = 0; at < this.#groups.length; at++) {
-        if ((this.#bitsOfGroup(at) & bit) !== 0 && this.#lacksAnswers(at, bits)) helps++;
+        if ((this.#bitsOfGroup(at) & bit) !== 0 && this.#lacksResponses(at, bits)) helps++;
       }
       if (helps <= bestHelps) continue;
       best = candidates[index];
@@ -401,12 +401,12 @@ export class ReadCore {
   }
 
   #isMetBy(bits: number): boolean {
-    for (let at = 0; at < this.#groups.length; at++) if (this.#lacksAnswers(at, bits)) return false;
+    for (let at = 0; at < this.#groups.length; at++) if (this.#lacksResponses(at, bits)) return false;
     return true;
   }
 
-  #lacksAnswers(at: number, bits: number): boolean {
-    return countBits(bits & this.#bitsOfGroup(at)) < (this.#groups[at] as AnswerGroup).answers;
+  #lacksResponses(at: number, bits: number): boolean {
+    return countBits(bits & this.#bitsOfGroup(at)) < (this.#groups[at] as ResponseGroup).responses;
   }
 
   #bitsOfGroup(at: number): number {

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { type NodeId, nodeId } from '../identity.ts';
 import { WriteCore, type WriteCoreOptions } from './write-core.ts';
 
-const homes = ['A', 'B', 'C'].map(nodeId);
+const replicas = ['A', 'B', 'C'].map(nodeId);
 
 /** A write that so many of the three homes must answer. */
 function coreOf({
@@ -10,8 +10,8 @@ function coreOf({
   ...options
 }: { readonly required: number } & Partial<WriteCoreOptions>): WriteCore {
   return new WriteCore({
-    homes,
-    groups: [{ nodes: homes, answers: required }],
+    homes: replicas,
+    groups: [{ nodes: replicas, responses: required }],
     syncedOnly: false,
     ...options,
   });
@@ -69,10 +69,10 @@ test('nobody stands in while the homes can make up the level, and as many as are
   const core = coreOf({ required: 2, fallbacks: [D, E] });
   core.acknowledged(A, true);
   core.failed(B, 'not-sent', true);
-  expect([core.standIns(), core.step().kind]).toEqual([[], 'wait']);
+  expect([core.fallbackNodes(), core.step().kind]).toEqual([[], 'wait']);
   core.failed(C, 'lost', true);
-  expect([core.standIns(), core.step().kind]).toEqual([[{ fallback: D, target: B }], 'wait']);
-  expect(core.standIns()).toEqual([]);
+  expect([core.fallbackNodes(), core.step().kind]).toEqual([[{ fallback: D, target: B }], 'wait']);
+  expect(core.fallbackNodes()).toEqual([]);
   core.stoodIn(D);
   core.stoodIn(D);
   expect([core.step().kind, core.acked, core.hinted]).toEqual(['done', 1, 1]);
@@ -81,7 +81,7 @@ test('nobody stands in while the homes can make up the level, and as many as are
 test('a home that is believed to be down is not waited for, and its answer counts all the same', () => {
   const core = coreOf({ required: 2, fallbacks: [D, E], down: [B, C] });
   core.acknowledged(A, true);
-  expect(core.standIns()).toEqual([{ fallback: D, target: B }]);
+  expect(core.fallbackNodes()).toEqual([{ fallback: D, target: B }]);
   core.acknowledged(C, true);
   expect([core.step().kind, core.acked, core.hinted]).toEqual(['done', 2, 0]);
   core.stoodIn(D);
@@ -93,13 +93,13 @@ test('the next node is asked when one cannot stand in, and the level is unmet wh
   core.acknowledged(A, true);
   core.failed(B, 'lost', true);
   core.failed(C, 'lost', true);
-  expect(core.standIns()).toEqual([{ fallback: D, target: B }]);
-  core.standInFailed(D, 'not-sent');
-  core.standInFailed(D, 'not-sent');
-  expect(core.standIns()).toEqual([{ fallback: E, target: B }]);
+  expect(core.fallbackNodes()).toEqual([{ fallback: D, target: B }]);
+  core.fallbackFailed(D, 'not-sent');
+  core.fallbackFailed(D, 'not-sent');
+  expect(core.fallbackNodes()).toEqual([{ fallback: E, target: B }]);
   expect(core.step().kind).toBe('wait');
-  core.standInFailed(E, 'overloaded');
-  expect(core.standIns()).toEqual([]);
+  core.fallbackFailed(E, 'overloaded');
+  expect(core.fallbackNodes()).toEqual([]);
   expect(core.step().kind).toBe('unmet');
   expect(core.failures.map(({ node }) => node)).toEqual([B, C, D, E]);
 });
@@ -109,7 +109,7 @@ test('a home that turned the record down has nobody to stand in: a hint would be
   core.acknowledged(A, true);
   core.failed(B, 'record-damaged');
   core.failed(C, 'refused');
-  expect(core.standIns()).toEqual([]);
+  expect(core.fallbackNodes()).toEqual([]);
   expect(core.step().kind).toBe('unmet');
 });
 
@@ -117,19 +117,19 @@ test('nobody is asked to stand in when the time is up', () => {
   const core = coreOf({ required: 2, fallbacks: [D, E] });
   core.acknowledged(A, true);
   core.expire();
-  expect([core.standIns(), core.step().kind]).toEqual([[], 'unmet']);
+  expect([core.fallbackNodes(), core.step().kind]).toEqual([[], 'unmet']);
 });
 
 test('a home that answers although another node keeps a hint for it counts once, in whatever order the two come', () => {
   const late = coreOf({ required: 3, fallbacks: [D], down: [C] });
   late.acknowledged(A, true);
-  expect(late.standIns()).toEqual([{ fallback: D, target: C }]);
+  expect(late.fallbackNodes()).toEqual([{ fallback: D, target: C }]);
   late.stoodIn(D);
   expect([late.acked, late.hinted]).toEqual([1, 1]);
   late.acknowledged(C, true);
   expect([late.acked, late.hinted, late.step().kind]).toEqual([2, 0, 'wait']);
   const early = coreOf({ required: 3, fallbacks: [D], down: [C] });
-  early.standIns();
+  early.fallbackNodes();
   early.acknowledged(C, true);
   early.stoodIn(D);
   expect([early.acked, early.hinted]).toEqual([1, 0]);
@@ -138,11 +138,11 @@ test('a home that answers although another node keeps a hint for it counts once,
 test('a home that fails after another node has kept a hint for it gets no second one, which would count it twice', () => {
   const core = coreOf({ required: 3, fallbacks: [D, E], down: [B] });
   core.acknowledged(A, true);
-  expect(core.standIns()).toEqual([{ fallback: D, target: B }]);
+  expect(core.fallbackNodes()).toEqual([{ fallback: D, target: B }]);
   core.stoodIn(D);
   core.failed(B, 'not-sent', true);
   core.failed(C, 'lost', true);
-  expect(core.standIns()).toEqual([{ fallback: E, target: C }]);
+  expect(core.fallbackNodes()).toEqual([{ fallback: E, target: C }]);
   core.stoodIn(E);
   expect([core.acked, core.hinted, core.step().kind]).toEqual([1, 2, 'done']);
 });
@@ -150,9 +150,9 @@ test('a home that fails after another node has kept a hint for it gets no second
 test('nobody is asked to keep a hint for a home that has answered since the first node was asked to', () => {
   const core = coreOf({ required: 3, fallbacks: [D, E], down: [B] });
   core.acknowledged(A, true);
-  expect(core.standIns()).toEqual([{ fallback: D, target: B }]);
+  expect(core.fallbackNodes()).toEqual([{ fallback: D, target: B }]);
   core.acknowledged(B, true);
-  core.standInFailed(D, 'overloaded');
+  core.fallbackFailed(D, 'overloaded');
   core.failed(C, 'lost', true);
-  expect(core.standIns()).toEqual([{ fallback: E, target: C }]);
+  expect(core.fallbackNodes()).toEqual([{ fallback: E, target: C }]);
 });

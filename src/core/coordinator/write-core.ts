@@ -9,7 +9,7 @@
 
 import { assert } from '../assert.ts';
 import type { NodeId } from '../identity.ts';
-import { type AnswerGroup, allBits, bitsOfGroups, countBits, homesMax } from './consistency-level.ts';
+import { type ResponseGroup, allBits, bitsOfGroups, countBits, replicasMax } from './consistency-level.ts';
 import type { ReplicaFailure, ReplicaFailureReason } from './failure.ts';
 
 export type WriteStep =
@@ -22,7 +22,7 @@ export interface WriteCoreOptions {
   /** All nodes of the groups, each once. All of them are sent the record. */
   readonly homes: readonly NodeId[];
   /** The answers needed: see `Requirement`. */
-  readonly groups: readonly AnswerGroup[];
+  readonly groups: readonly ResponseGroup[];
   /** True when only an fsynced answer counts. */
   readonly syncedOnly: boolean;
   /**
@@ -35,7 +35,7 @@ export interface WriteCoreOptions {
 }
 
 /** A node that is asked to keep the record for an unreachable home. */
-export interface StandIn {
+export interface FallbackNode {
   readonly fallback: NodeId;
   readonly target: NodeId;
 }
@@ -58,17 +58,17 @@ export class WriteCore {
   /** Homes that miss the write and have no stand-in yet, in the order in which they get one. */
   #missing: NodeId[] | undefined;
   /** For each stand-in, the home for which it was asked to keep a hint. */
-  #standIns: Map<NodeId, NodeId> | undefined;
+  #fallbackNodes: Map<NodeId, NodeId> | undefined;
   /** The same homes as bits. */
   #askedBits = 0;
   #nextFallback = 0;
 
   constructor(options: WriteCoreOptions) {
     this.#options = options;
-    const { homes, groups, down = none } = options;
-    assert(homes.length <= homesMax, 'a key has at most 30 homes');
-    this.#silentBits = 2 ** homes.length - 1;
-    this.#groupBits = bitsOfGroups(groups, homes);
+    const { homes: replicas, groups, down = none } = options;
+    assert(replicas.length <= replicasMax, 'a key has at most 30 homes');
+    this.#silentBits = 2 ** replicas.length - 1;
+    this.#groupBits = bitsOfGroups(groups, replicas);
     if (down.length > 0) {
       this.#missing = [...down];
       this.#downBits = this.#bitsOf(down);
@@ -81,7 +81,7 @@ export class WriteCore {
       this.failed(node, 'not-synced');
       return;
     }
-    const bit = this.#firstAnswer(node);
+    const bit = this.#firstResponse(node);
     if (bit === 0) return;
     this.#ackedBits |= bit;
     if (synced) this.#syncedBits |= bit;
@@ -92,7 +92,7 @@ export class WriteCore {
 
   /** `canBeHinted`: a hint would bring the home what it misses. */
   failed(node: NodeId, reason: ReplicaFailureReason, canBeHinted = false): void {
-    const bit = this.#firstAnswer(node);
+    const bit = this.#firstResponse(node);
     if (bit === 0) return;
     this.#noteFailure(node, reason);
     if (!canBeHinted) this.#forget(node);
@@ -104,19 +104,19 @@ export class WriteCore {
 
   /**
    * The nodes to ask now to keep the record, each for another home. There are as many as the groups lack when the remaining homes
-   * cannot satisfy the level. Each pair is returned once. Report the result of each with `stoodIn` or `standInFailed`.
+   * cannot satisfy the level. Each pair is returned once. Report the result of each with `stoodIn` or `fallbackFailed`.
    */
-  standIns(): readonly StandIn[] {
+  fallbackNodes(): readonly FallbackNode[] {
     const { fallbacks = none } = this.#options;
     if (this.#missing === undefined || this.#nextFallback >= fallbacks.length) return none;
-    const asked: StandIn[] = [];
+    const asked: FallbackNode[] = [];
     for (;;) {
       const fallback = fallbacks[this.#nextFallback];
       const target = fallback === undefined ? undefined : this.#takeMissing();
       if (fallback === undefined || target === undefined) return asked;
       this.#nextFallback++;
-      this.#standIns ??= new Map();
-      this.#standIns.set(fallback, target);
+      this.#fallbackNodes ??= new Map();
+      this.#fallbackNodes.set(fallback, target);
       this.#askedBits |= this.#bitOf(target);
       asked.push({ fallback, target });
     }
@@ -124,12 +124,12 @@ export class WriteCore {
 
   /** The node keeps the record durably for an unreachable home. */
   stoodIn(fallback: NodeId): void {
-    const target = this.#endStandIn(fallback);
+    const target = this.#endFallback(fallback);
     if (target !== undefined) this.#hintedBits |= this.#bitOf(target) & ~this.#ackedBits;
   }
 
-  standInFailed(fallback: NodeId, reason: ReplicaFailureReason): void {
-    const target = this.#endStandIn(fallback);
+  fallbackFailed(fallback: NodeId, reason: ReplicaFailureReason): void {
+    const target = this.#endFallback(fallback);
     if (target === undefined) return;
     this.#noteFailure(fallback, reason);
     // The home may have answered by itself meanwhile.
@@ -141,7 +141,7 @@ export class WriteCore {
   /** The time is up. Homes that have not answered no longer count. */
   expire(): void {
     for (const node of this.#options.homes) this.failed(node, 'timed-out');
-    for (const fallback of [...(this.#standIns?.keys() ?? none)]) this.standInFailed(fallback, 'timed-out');
+    for (const fallback of [...(this.#fallbackNodes?.keys() ?? none)]) this.fallbackFailed(fallback, 'timed-out');
     this.#nextFallback = Number.POSITIVE_INFINITY;
   }
 
@@ -150,18 +150,18 @@ export class WriteCore {
     const heldBits = this.#ackedBits | this.#hintedBits;
     let isMet = true;
     for (let at = 0; at < groups.length; at++) {
-      const { answers } = groups[at] as AnswerGroup;
+      const { responses } = groups[at] as ResponseGroup;
       const bits = this.#bitsOfGroup(at);
       const held = countBits(heldBits & bits);
-      if (held >= answers) continue;
+      if (held >= responses) continue;
       isMet = false;
       const silent = countBits(this.#silentBits & bits);
-      if (held + silent >= answers) continue;
+      if (held + silent >= responses) continue;
       // If a home has not answered, both the home and its stand-in are counted. That is too optimistic until one of the two has
       // answered.
       const asked = countBits(this.#askedBits & bits);
       const toAsk = Math.max(0, Math.min(fallbacks.length - this.#nextFallback, this.#missingIn(bits)));
-      if (held + silent + asked + toAsk < answers) return { kind: 'unmet' };
+      if (held + silent + asked + toAsk < responses) return { kind: 'unmet' };
     }
     return isMet ? { kind: 'done' } : { kind: 'wait' };
   }
@@ -176,10 +176,10 @@ export class WriteCore {
     const { groups } = this.#options;
     const heldBits = this.#ackedBits | this.#hintedBits;
     let shortfall: { readonly required: number; readonly answered: number } | undefined;
-    for (const [at, { answers }] of groups.entries()) {
-      const answered = countBits(heldBits & this.#bitsOfGroup(at));
-      if (answered < answers) return { required: answers, answered };
-      shortfall ??= { required: answers, answered };
+    for (const [at, { responses }] of groups.entries()) {
+      const responded = countBits(heldBits & this.#bitsOfGroup(at));
+      if (responded < responses) return { required: responses, answered: responded };
+      shortfall ??= { required: responses, answered: responded };
     }
     assert(shortfall !== undefined, 'a level needs a group');
     return shortfall;
@@ -220,7 +220,7 @@ export class WriteCore {
         if ((bits & this.#bitOf(node)) === 0) continue;
         const awaited =
           countBits(this.#silentBits & ~this.#downBits & bits) + countBits(this.#askedBits & bits);
-        if (countBits(heldBits & bits) + awaited < (groups[at] as AnswerGroup).answers) helps++;
+        if (countBits(heldBits & bits) + awaited < (groups[at] as ResponseGroup).responses) helps++;
       }
       if (helps <= bestHelps) continue;
       best = index;
@@ -230,10 +230,10 @@ export class WriteCore {
   }
 
   /** The home for which this node was asked to keep a hint. The request has ended. */
-  #endStandIn(fallback: NodeId): NodeId | undefined {
-    const target = this.#standIns?.get(fallback);
+  #endFallback(fallback: NodeId): NodeId | undefined {
+    const target = this.#fallbackNodes?.get(fallback);
     if (target === undefined) return undefined;
-    this.#standIns?.delete(fallback);
+    this.#fallbackNodes?.delete(fallback);
     this.#askedBits &= ~this.#bitOf(target);
     return target;
   }
@@ -255,7 +255,7 @@ export class WriteCore {
   }
 
   /** The bit of a home that had not answered until now. 0 for all other nodes. */
-  #firstAnswer(node: NodeId): number {
+  #firstResponse(node: NodeId): number {
     const bit = this.#bitOf(node) & this.#silentBits;
     this.#silentBits &= ~bit;
     return bit;
@@ -270,8 +270,8 @@ export class WriteCore {
     this.#failures.push({ node, reason });
   }
 
-  #forget(home: NodeId): void {
-    const at = this.#missing?.indexOf(home) ?? -1;
+  #forget(replica: NodeId): void {
+    const at = this.#missing?.indexOf(replica) ?? -1;
     if (at >= 0) this.#missing?.splice(at, 1);
   }
 }

@@ -23,7 +23,7 @@ export interface WrittenVersion extends Pick<MadeWrite, 'made'> {
 }
 
 /** The write would break a rule. Nothing was stored. */
-export interface RefusedWrite {
+export interface RejectedWrite {
   readonly kind: 'refused';
   readonly why:
     | Extract<WriteDecision, { readonly kind: 'refused' }>['why']
@@ -48,7 +48,7 @@ export interface UnstoredWrite {
 }
 
 /** What this replica holds for the key failed its checksum. Nothing was stored: repair it from the peers first. */
-export interface DamagedRecord {
+export interface CorruptRecord {
   readonly kind: 'damaged';
 }
 
@@ -65,12 +65,12 @@ export interface Queued<Outcome> {
 }
 
 /** What a home replica makes of a write. */
-export type CoordinatedWrite = WrittenVersion | RefusedWrite | UnstoredWrite | DamagedRecord;
+export type CoordinatedWrite = WrittenVersion | RejectedWrite | UnstoredWrite | CorruptRecord;
 
 /** What a node makes of a write that it keeps as hints. `hinted`: for how many homes. */
 export type HintedWrite =
   | (WrittenVersion & { readonly hinted: number })
-  | RefusedWrite
+  | RejectedWrite
   | AbandonedWrite
   | UnstoredWrite
   | HintsFull;
@@ -82,7 +82,7 @@ export function failureOfWrite(
 ): Failure {
   switch (outcome.kind) {
     case 'refused':
-      return failureOfRefusal(outcome, bucket);
+      return failureOfRejection(outcome, bucket);
     case 'abandoned':
       return { kind: 'expired', outcome: 'not-applied' };
     case 'storage-failed': {
@@ -105,8 +105,8 @@ export function failureOfWrite(
   }
 }
 
-function failureOfRefusal(
-  { why, record }: RefusedWrite,
+function failureOfRejection(
+  { why, record }: RejectedWrite,
   bucket: Pick<Bucket, 'name' | 'siblingsMax'>,
 ): Failure {
   switch (why) {

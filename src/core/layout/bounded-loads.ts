@@ -43,7 +43,7 @@ export function loadBounds(
  * The homes of all partitions, `copies` entries for each, as indexes into `members`, which must be those of the ring, in
  * the order of their ids.
  */
-export function assignHomes(
+export function assignReplicas(
   members: readonly LayoutMember[],
   ring: Ring,
   partitions: number,
@@ -106,14 +106,14 @@ class Assignment {
     ]) {
       const fits = (node: number): boolean => {
         for (let slot = first; slot < first + chosen; slot++) {
-          const home = this.homes[slot] as number;
-          if (home === node || (newZone && this.#zoneOf[home] === this.#zoneOf[node])) return false;
+          const replica = this.homes[slot] as number;
+          if (replica === node || (newZone && this.#zoneOf[replica] === this.#zoneOf[node])) return false;
         }
         return true;
       };
       let position = start;
       let walked = 0;
-      let refused = 0;
+      let rejected = 0;
       while (chosen < goal) {
         const withRoom = this.#nextWithRoom(position);
         walked += withRoom >= position ? withRoom - position : withRoom - position + ring.size;
@@ -121,7 +121,7 @@ class Assignment {
         const node = ring.owner[withRoom] as number;
         if (fits(node)) this.#take(first + chosen++, node);
         // A walk that takes long checks once whether it can find any node, before it goes all the way round.
-        else if (++refused === this.#loads.length && !this.#anyHasRoom(fits)) break;
+        else if (++rejected === this.#loads.length && !this.#anyHasRoom(fits)) break;
         position = withRoom + 1 === ring.size ? 0 : withRoom + 1;
         walked++;
       }

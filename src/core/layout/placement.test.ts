@@ -48,11 +48,11 @@ test('homes are one frozen array for ever, and preference lists go on with all t
   const placement = new Placement(layout(10, 64), 3, hash);
   for (let i = 0; i < 64; i++) {
     const partition = partitionId(i);
-    const homes = placement.homes(partition);
-    expect(placement.homes(partition)).toBe(homes);
-    expect(Object.isFrozen(homes)).toBe(true);
+    const replicas = placement.homes(partition);
+    expect(placement.homes(partition)).toBe(replicas);
+    expect(Object.isFrozen(replicas)).toBe(true);
     const list = placement.preferenceList(partition);
-    expect(list.slice(0, 3)).toEqual(homes);
+    expect(list.slice(0, 3)).toEqual(replicas);
     expect([...list].sort()).toEqual(
       members(10)
         .map(({ id }) => id)
@@ -65,9 +65,9 @@ test('homes are one frozen array for ever, and preference lists go on with all t
 test('the table in one piece says what the partitions say one by one', () => {
   const placement = new Placement(layout(5, 16), 3, hash);
   expect(placement.memberIds).toEqual(members(5).map(({ id }) => id));
-  expect(placement.homeIndexes).toHaveLength(48);
+  expect(placement.replicaIndexes).toHaveLength(48);
   for (let i = 0; i < 16; i++) {
-    const indexes = [...placement.homeIndexes.subarray(i * 3, i * 3 + 3)];
+    const indexes = [...placement.replicaIndexes.subarray(i * 3, i * 3 + 3)];
     expect(indexes.map((index) => placement.memberIds[index])).toEqual(placement.homes(partitionId(i)));
   }
 });

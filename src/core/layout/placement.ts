@@ -11,7 +11,7 @@
 
 import { assert } from '../assert.ts';
 import { type NodeId, type PartitionId, partitionId } from '../identity.ts';
-import { assignHomes, partitionStart } from './bounded-loads.ts';
+import { assignReplicas, partitionStart } from './bounded-loads.ts';
 import { byRingName, type Layout, type LayoutMember } from './layout.ts';
 import { buildRing, firstAtOrAfter, type Ring } from './ring.ts';
 import { type Hash64, isPartitionCount } from './token.ts';
@@ -25,12 +25,12 @@ export class Placement {
   readonly layout: Layout;
   /** N of this table: the layout's own, or that of a bucket with another. */
   readonly replication: number;
-  /** All members by id, ascending: what `homeIndexes` counts in. */
+  /** All members by id, ascending: what `replicaIndexes` counts in. */
   readonly memberIds: readonly NodeId[];
   readonly #members: readonly LayoutMember[];
   readonly #ring: Ring;
-  readonly #homes: readonly (readonly NodeId[])[];
-  readonly #homeIndexes: Uint16Array;
+  readonly #replicas: readonly (readonly NodeId[])[];
+  readonly #replicaIndexes: Uint16Array;
   readonly #owned: ReadonlyMap<NodeId, readonly PartitionId[]>;
   readonly #preferenceLists = new Map<PartitionId, readonly NodeId[]>();
 
@@ -42,14 +42,14 @@ export class Placement {
     this.replication = replication;
     this.#members = [...layout.members].sort(byRingName);
     this.#ring = buildRing(this.#members, hash);
-    const homes = assignHomes(this.#members, this.#ring, layout.partitions, replication);
+    const replicas = assignReplicas(this.#members, this.#ring, layout.partitions, replication);
 
     const table: (readonly NodeId[])[] = [];
     // Few of the lists are different, and freezing one costs more than everything else that a partition needs.
     const lists = new Map<string, readonly NodeId[]>();
     const owned = this.#members.map((): PartitionId[] => []);
     for (let partition = 0; partition < layout.partitions; partition++) {
-      const indexes = homes.subarray(partition * replication, (partition + 1) * replication);
+      const indexes = replicas.subarray(partition * replication, (partition + 1) * replication);
       for (const index of indexes) owned[index]?.push(partitionId(partition));
       const name = indexes.join();
       let nodes = lists.get(name);
@@ -59,27 +59,27 @@ export class Placement {
       }
       table.push(nodes);
     }
-    this.#homes = table;
+    this.#replicas = table;
     const ids = this.#members.map((member) => member.id);
     this.memberIds = ids.toSorted();
     const places = ids.map((id) => this.memberIds.indexOf(id));
-    this.#homeIndexes = homes.map((index) => places[index] as number);
+    this.#replicaIndexes = replicas.map((index) => places[index] as number);
     this.#owned = new Map(ids.map((id, index) => [id, owned[index] ?? noPartitions]));
   }
 
   /** The N nodes that hold a partition, in the order of preference. The same object every time; do not change it. */
   homes(partition: PartitionId): readonly NodeId[] {
-    const homes = this.#homes[partition];
-    assert(homes !== undefined, `partition ${partition} is none of ${this.layout.partitions}`);
-    return homes;
+    const replicas = this.#replicas[partition];
+    assert(replicas !== undefined, `partition ${partition} is none of ${this.layout.partitions}`);
+    return replicas;
   }
 
   /**
    * The whole table in one piece, for clients that place keys themselves: N entries for each partition, in the order of
    * preference, each an index into `memberIds`. The same object every time; do not change it.
    */
-  get homeIndexes(): Uint16Array {
-    return this.#homeIndexes;
+  get replicaIndexes(): Uint16Array {
+    return this.#replicaIndexes;
   }
 
   /** The homes of a partition, then every other node in the order in which it stands in for a home that has failed. */
@@ -94,7 +94,7 @@ export class Placement {
   }
 
   /** Whether a node is one of the N homes of a partition. */
-  isHome(partition: PartitionId, node: NodeId): boolean {
+  isReplica(partition: PartitionId, node: NodeId): boolean {
     return this.homes(partition).includes(node);
   }
 

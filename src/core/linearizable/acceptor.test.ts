@@ -1,13 +1,13 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { answerCall, type HeldRecord, type OwnerCall } from './acceptor.ts';
+import { handleCall, type HeldRecord, type OwnerCall } from './acceptor.ts';
 import { noPromise, type PartitionPromise } from './partition-promise.ts';
 import { roundOf, stampOf } from './stamp.ts';
 
 const promise: PartitionPromise = { round: 5, leader: { store: 1, process: 1 }, floor: 10 };
 const held: HeldRecord = { kind: 'found', stamp: stampOf(4, 7) };
 const absent: HeldRecord = { kind: 'absent' };
-const damaged: HeldRecord = { kind: 'damaged', damage: 3 };
+const corrupt: HeldRecord = { kind: 'damaged', damage: 3 };
 const write = (round: number, counter: number, mends = 0): OwnerCall => ({
   kind: 'write',
   stamp: stampOf(round, counter),
@@ -22,72 +22,72 @@ test('a call of a lower round than the promised one changes nothing', () => {
     { kind: 'raise-floor', round: 4, floor: 99 },
   ];
   for (const call of calls) {
-    const decision = answerCall(promise, held, call);
-    expect(decision).toEqual({ answer: { kind: 'refused', round: 5 }, promise, change: undefined });
+    const decision = handleCall(promise, held, call);
+    expect(decision).toEqual({ response: { kind: 'refused', round: 5 }, promise, change: undefined });
   }
 });
 
 test('a reader without a round is shown the record, and promised nothing', () => {
-  const decision = answerCall(promise, held, { kind: 'read', round: 0 });
-  expect(decision).toEqual({ answer: { kind: 'shown' }, promise, change: undefined });
+  const decision = handleCall(promise, held, { kind: 'read', round: 0 });
+  expect(decision).toEqual({ response: { kind: 'shown' }, promise, change: undefined });
 });
 
 test('a call of a greater round counts as promised', () => {
   for (const call of [write(6, 1), { kind: 'read', round: 6 } as const]) {
-    expect(answerCall(promise, held, call).promise).toEqual({ round: 6, leader: undefined, floor: 10 });
+    expect(handleCall(promise, held, call).promise).toEqual({ round: 6, leader: undefined, floor: 10 });
   }
 });
 
 test('the greater stamp stays', () => {
-  expect(answerCall(noPromise, absent, write(4, 7)).change).toBe('store');
-  expect(answerCall(noPromise, held, write(4, 8)).change).toBe('store');
-  expect(answerCall(noPromise, held, write(4, 7)).change).toBeUndefined();
-  expect(answerCall(noPromise, held, write(4, 6)).answer.kind).toBe('done');
-  expect(answerCall(noPromise, held, write(4, 6)).change).toBeUndefined();
+  expect(handleCall(noPromise, absent, write(4, 7)).change).toBe('store');
+  expect(handleCall(noPromise, held, write(4, 8)).change).toBe('store');
+  expect(handleCall(noPromise, held, write(4, 7)).change).toBeUndefined();
+  expect(handleCall(noPromise, held, write(4, 6)).response.kind).toBe('done');
+  expect(handleCall(noPromise, held, write(4, 6)).change).toBeUndefined();
 });
 
 test('a copy obeys the promise and raises none', () => {
   const copy = (round: number, roundsFrom = 0): OwnerCall => ({
     ...{ kind: 'copy', stamp: stampOf(round, 1), roundsFrom },
   });
-  expect(answerCall(promise, absent, copy(4)).answer).toEqual({ kind: 'refused', round: 5 });
-  expect(answerCall(promise, absent, copy(8))).toEqual({
-    answer: { kind: 'done' },
+  expect(handleCall(promise, absent, copy(4)).response).toEqual({ kind: 'refused', round: 5 });
+  expect(handleCall(promise, absent, copy(8))).toEqual({
+    response: { kind: 'done' },
     promise,
     change: 'store',
   });
-  expect(answerCall(promise, damaged, copy(8)).answer).toEqual(damaged);
+  expect(handleCall(promise, corrupt, copy(8)).response).toEqual(corrupt);
   // All leaders up to round 5 are gone.
-  expect(answerCall(promise, absent, copy(4, 5))).toEqual({
-    answer: { kind: 'done' },
+  expect(handleCall(promise, absent, copy(4, 5))).toEqual({
+    response: { kind: 'done' },
     promise,
     change: 'store',
   });
-  expect(answerCall(promise, absent, copy(4, 4)).answer.kind).toBe('refused');
+  expect(handleCall(promise, absent, copy(4, 4)).response.kind).toBe('refused');
   const later: HeldRecord = { kind: 'found', stamp: stampOf(8, 1) };
-  expect(answerCall(promise, later, copy(7)).change).toBeUndefined();
+  expect(handleCall(promise, later, copy(7)).change).toBeUndefined();
   // Its leader has refused all that comes from earlier ones.
   for (const call of [write(7, 2), { kind: 'read', round: 7 } as const])
-    expect(answerCall(promise, later, call)).toEqual({
-      ...{ answer: { kind: 'refused', round: 8 }, promise, change: undefined },
+    expect(handleCall(promise, later, call)).toEqual({
+      ...{ response: { kind: 'refused', round: 8 }, promise, change: undefined },
     });
 });
 
 test('a damaged record is replaced only by what was written for it', () => {
   for (const call of [write(5, 1), write(5, 1, 2), { kind: 'read', round: 5 } as const]) {
-    expect(answerCall(promise, damaged, call)).toEqual({ answer: damaged, promise, change: undefined });
+    expect(handleCall(promise, corrupt, call)).toEqual({ response: corrupt, promise, change: undefined });
   }
-  expect(answerCall(promise, damaged, write(5, 1, 3)).change).toBe('store');
+  expect(handleCall(promise, corrupt, write(5, 1, 3)).change).toBe('store');
 });
 
 test('a collected deletion leaves its revision behind', () => {
   const call = { kind: 'remove', round: 5, stamp: stampOf(4, 7), revision: 42 } as const;
-  const decision = answerCall(promise, held, call);
+  const decision = handleCall(promise, held, call);
   expect(decision.change).toBe('remove');
   expect(decision.promise.floor).toBe(42);
   // It was written again meanwhile.
-  const later = answerCall(promise, { kind: 'found', stamp: stampOf(5, 1) }, call);
-  expect(later).toEqual({ answer: { kind: 'done' }, promise, change: undefined });
+  const later = handleCall(promise, { kind: 'found', stamp: stampOf(5, 1) }, call);
+  expect(later).toEqual({ response: { kind: 'done' }, promise, change: undefined });
 });
 
 test('whatever comes in whatever order, rounds, floors and stamps only grow', () => {
@@ -106,7 +106,7 @@ test('whatever comes in whatever order, rounds, floors and stamps only grow', ()
       let stamp = 0;
       for (const call of arriving) {
         const before: HeldRecord = stamp === 0 ? absent : { kind: 'found', stamp };
-        const decision = answerCall(state, before, call);
+        const decision = handleCall(state, before, call);
         expect(decision.promise.round).toBeGreaterThanOrEqual(state.round);
         expect(decision.promise.floor).toBeGreaterThanOrEqual(state.floor);
         state = decision.promise;

@@ -41,7 +41,7 @@ export type OwnerCall =
   /** Tells the floor of the partition to new owners. */
   | { readonly kind: 'raise-floor'; readonly round: number; readonly floor: number };
 
-export type OwnerAnswer =
+export type OwnerResponse =
   /** The owner has promised `round`, or holds a record of it, and it is greater than the round of the call. */
   | { readonly kind: 'refused'; readonly round: number }
   /** The owner cannot say what it held of this key. It still votes for rounds. */
@@ -51,42 +51,42 @@ export type OwnerAnswer =
   | { readonly kind: 'done' };
 
 export interface OwnerDecision {
-  readonly answer: OwnerAnswer;
+  readonly response: OwnerResponse;
   /** The same object as before where it has not changed. Stored no later than `change`. */
   readonly promise: PartitionPromise;
   /** What becomes of the key's record: that of the call takes its place, or it goes. */
   readonly change: 'store' | 'remove' | undefined;
 }
 
-const shown: OwnerAnswer = { kind: 'shown' };
-const done: OwnerAnswer = { kind: 'done' };
+const shown: OwnerResponse = { kind: 'shown' };
+const done: OwnerResponse = { kind: 'done' };
 
-export function answerCall(before: PartitionPromise, held: HeldRecord, call: OwnerCall): OwnerDecision {
+export function handleCall(before: PartitionPromise, held: HeldRecord, call: OwnerCall): OwnerDecision {
   const isCopy = call.kind === 'copy';
   const round = isCopy || call.kind === 'write' ? roundOf(call.stamp) : call.round;
   const isReader = call.kind === 'read' && round === 0;
   const least = leastRound(before, held, call);
   if (round < least && !isReader)
-    return { answer: { kind: 'refused', round: least }, promise: before, change: undefined };
+    return { response: { kind: 'refused', round: least }, promise: before, change: undefined };
   const promise = isCopy ? before : withRound(before, round);
   // The sender may know less than what was lost, unless it wrote the record after it had heard of the damage.
   if (held.kind === 'damaged' && !(call.kind === 'write' && call.mends === held.damage))
-    return { answer: held, promise, change: undefined };
+    return { response: held, promise, change: undefined };
   switch (call.kind) {
     case 'read':
-      return { answer: shown, promise, change: undefined };
+      return { response: shown, promise, change: undefined };
     case 'write':
     case 'copy': {
       const isNewer = held.kind !== 'found' || call.stamp > held.stamp;
-      return { answer: done, promise, change: isNewer ? 'store' : undefined };
+      return { response: done, promise, change: isNewer ? 'store' : undefined };
     }
     case 'remove': {
       const isHeld = held.kind === 'found' && held.stamp === call.stamp;
-      if (!isHeld) return { answer: done, promise, change: undefined };
-      return { answer: done, promise: withFloor(promise, call.revision), change: 'remove' };
+      if (!isHeld) return { response: done, promise, change: undefined };
+      return { response: done, promise: withFloor(promise, call.revision), change: 'remove' };
     }
     case 'raise-floor':
-      return { answer: done, promise: withFloor(promise, call.floor), change: undefined };
+      return { response: done, promise: withFloor(promise, call.floor), change: undefined };
   }
 }
 

@@ -4,7 +4,7 @@
  * (`test/model/consensus`).
  */
 
-import type { AgreedRecord } from './linearizable-record.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import { allOwners, isMajority, meetsMajorities, type OwnerGroups } from './owner-groups.ts';
 import type { ShownState } from './shown-state.ts';
 
@@ -18,18 +18,18 @@ export type OwnersCall =
   | { readonly kind: 'compare' }
   | {
       readonly kind: 'write';
-      readonly record: AgreedRecord;
+      readonly record: LinearizableRecord;
       /** The damage that an owner had told before the record was written. */
-      readonly mends: ReportedDamage | undefined;
+      readonly mends: ReportedCorruption | undefined;
     }
   /** Forget this deletion. */
-  | { readonly kind: 'remove'; readonly record: AgreedRecord }
+  | { readonly kind: 'remove'; readonly record: LinearizableRecord }
   | { readonly kind: 'raise-floor'; readonly floor: number }
   /** Asks nobody, and waits until a write of the key with this stamp or a greater one has ended. */
   | { readonly kind: 'wait'; readonly stamp: number };
 
 /** See `HeldRecord`. */
-export interface ReportedDamage {
+export interface ReportedCorruption {
   readonly owner: number;
   readonly damage: number;
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { AgreedRecord } from './linearizable-record.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import type { Asking, OwnersCall } from './asking.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership } from './leadership.ts';
@@ -18,7 +18,7 @@ const increment: KeyRequest = {
 /** Many requests for one key. What they wait for is answered by hand. */
 class HotKey {
   readonly lead = new Leadership(2, [[1, 2, 3]], { requestsMax: 4 });
-  readonly writes: AgreedRecord[] = [];
+  readonly writes: LinearizableRecord[] = [];
   readonly served: ServedRequest[] = [];
   readonly #writers: Asking<ServedRequest>[] = [];
   #waiting: Asking<ServedRequest>[] = [];
@@ -30,7 +30,7 @@ class HotKey {
   }
 
   /** Answers the oldest write, and wakes those that wait for its end. */
-  answerWrite(shown: readonly [] | undefined): void {
+  respondToWrite(shown: readonly [] | undefined): void {
     const waiting = this.#waiting;
     this.#waiting = [];
     this.#goOn(this.#writers.shift() as Asking<ServedRequest>, shown);
@@ -56,7 +56,7 @@ class HotKey {
   }
 }
 
-const none: AgreedRecord = {
+const none: LinearizableRecord = {
   ...{ stamp: 0, revision: 0, writtenAt: 0, expiresAt: undefined, forgotten: 0, value: undefined },
   requests: new Uint8Array(0),
 };
@@ -68,10 +68,10 @@ test('updates that wait for a write are made in one record, each with a revision
   const key = new HotKey();
   for (let count = 0; count < 4; count++) key.begin(increment);
   expect(key.writes).toHaveLength(1);
-  key.answerWrite([]);
+  key.respondToWrite([]);
   expect(key.writes.map(({ value }) => value?.length)).toEqual([1, 4]);
   expect(revisions(key)).toEqual([1]);
-  key.answerWrite([]);
+  key.respondToWrite([]);
   expect(revisions(key)).toEqual([1, 2, 3, 4]);
   expect(key.writes).toHaveLength(2);
 });
@@ -85,11 +85,11 @@ test('nobody waits when as many have come together as a record remembers', () =>
 test('what got no majority is written again for those that were taken along', () => {
   const key = new HotKey();
   for (let count = 0; count < 3; count++) key.begin(increment);
-  key.answerWrite([]);
-  key.answerWrite(undefined);
+  key.respondToWrite([]);
+  key.respondToWrite(undefined);
   expect(key.served.slice(1)).toEqual([{ kind: 'failed', isSent: true }]);
   expect(key.writes.map(({ value }) => value?.length)).toEqual([1, 3, 3]);
-  key.answerWrite([]);
+  key.respondToWrite([]);
   expect(key.served.at(-1)).toMatchObject({ kind: 'written', revision: stampOf(2, 3) });
 });
 
@@ -101,7 +101,7 @@ test('whoever gives up while it waits has written nothing, unless it was taken a
   expect(key.served).toEqual([{ kind: 'failed', isSent: false }]);
   key.begin(increment);
   key.begin(increment);
-  key.answerWrite([]);
+  key.respondToWrite([]);
   key.endWaits();
   expect(key.served.slice(1).map(({ kind }) => kind)).toEqual(['written', 'failed']);
   expect(key.served.at(-1)).toEqual({ kind: 'failed', isSent: true });
@@ -113,8 +113,8 @@ test('one that cannot be made is told so when its own turn comes', () => {
   key.begin(increment);
   key.begin({ ...increment, change: () => undefined });
   key.begin(increment);
-  key.answerWrite([]);
+  key.respondToWrite([]);
   expect(key.writes.map(({ value }) => value?.length)).toEqual([1, 3]);
-  key.answerWrite([]);
+  key.respondToWrite([]);
   expect(key.served.map(({ kind }) => kind).sort()).toEqual(['unchanged', 'written', 'written', 'written']);
 });

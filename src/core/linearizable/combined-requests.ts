@@ -4,7 +4,7 @@
  * revision.
  */
 
-import type { AgreedRecord } from './linearizable-record.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import type { Asking } from './asking.ts';
 import { settle } from './key-agreement.ts';
 import { decideRequest, type KeyRequest, type RequestRules, type WaitingRequest } from './key-request.ts';
@@ -38,10 +38,10 @@ export function* waitForTurn(lead: Leadership, key: LedKey, request: KeyRequest)
  * Makes the waiting requests, one after the other, starting from `record`, and returns what the last one made. Requests that
  * change nothing stay waiting: each learns the reason when its own turn comes.
  */
-export function withWaiting(key: LedKey, record: AgreedRecord, rules: RequestRules): AgreedRecord {
+export function withWaiting(key: LedKey, record: LinearizableRecord, rules: RequestRules): LinearizableRecord {
   if (key.waiting.length === 0) return record;
   let latest = record;
-  const made = new Map<WaitingRequest, AgreedRecord>();
+  const made = new Map<WaitingRequest, LinearizableRecord>();
   for (const waiting of key.waiting) {
     // A record remembers no more ids than these.
     if (made.size + 1 >= rules.requestsMax) break;

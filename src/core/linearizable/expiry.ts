@@ -7,13 +7,13 @@
  * the age of a value.
  */
 
-import type { AgreedRecord } from './linearizable-record.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 
 /** What a leader knows about time while it works on one key. */
 export interface ExpiryClock {
   readonly wallMicros: () => number;
   /** For how many milliseconds this node has stored the record. */
-  readonly ageMs: (record: AgreedRecord) => number;
+  readonly ageMs: (record: LinearizableRecord) => number;
 }
 
 /**
@@ -25,9 +25,9 @@ export const leaseMicrosMax = 3_600_000_000;
 /** Clocks that disagree by less than this leave the stored expiration time unchanged. */
 const toleranceMicros = 100_000;
 
-type Expiring = AgreedRecord & { readonly expiresAt: number };
+type Expiring = LinearizableRecord & { readonly expiresAt: number };
 
-export function expires(record: AgreedRecord): record is Expiring {
+export function expires(record: LinearizableRecord): record is Expiring {
   return record.value !== undefined && record.expiresAt !== undefined;
 }
 
@@ -48,7 +48,7 @@ export function remainingMicros(
  * Expresses the expiration time on the current wall clock. A write that keeps or extends the expiration time starts from the
  * result, so that the new record has the right lifetime after a clock step.
  */
-export function onCurrentClock(record: Expiring, nowMicros: number, remaining: number): AgreedRecord {
+export function onCurrentClock(record: Expiring, nowMicros: number, remaining: number): LinearizableRecord {
   const expiresAt = nowMicros + remaining;
   return Math.abs(expiresAt - record.expiresAt) < toleranceMicros ? record : { ...record, expiresAt };
 }

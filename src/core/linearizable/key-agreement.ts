@@ -1,12 +1,12 @@
 /** How a leader learns the state of a key, changes it, and makes sure that a majority of the owners holds it. */
 
-import type { AgreedRecord } from './linearizable-record.ts';
-import type { Asking, ReportedDamage } from './asking.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
+import type { Asking, ReportedCorruption } from './asking.ts';
 import type { Leadership, LedKey } from './leadership.ts';
 import { newestOf, stateOf } from './shown-state.ts';
 
 /** The newest state of the key. `undefined`: too few owners have answered. */
-export function* latestState({ groups }: Leadership, key: LedKey): Asking<AgreedRecord | undefined> {
+export function* latestState({ groups }: Leadership, key: LedKey): Asking<LinearizableRecord | undefined> {
   if (key.latest !== undefined) return key.latest;
   const shown = yield { kind: 'read' };
   // What this leader has written meanwhile is newer than what the owners showed.
@@ -14,17 +14,17 @@ export function* latestState({ groups }: Leadership, key: LedKey): Asking<Agreed
   const newest = newestOf(groups, shown);
   key.latest = stateOf(newest, shown);
   // A key without a record is in its first state, which nobody has to hold.
-  if (newest.isAgreed || newest.stamp === 0) key.agreed = newest.stamp;
+  if (newest.isLinearizable || newest.stamp === 0) key.agreed = newest.stamp;
   return key.latest;
 }
 
 /** Makes a record the newest state of the key, and sends it to all owners. True: a majority holds it. */
-export function* writeRecord(key: LedKey, record: AgreedRecord, mends?: ReportedDamage): Asking<boolean> {
+export function* writeRecord(key: LedKey, record: LinearizableRecord, mends?: ReportedCorruption): Asking<boolean> {
   key.latest = record;
   key.writing = record;
-  const answers = yield { kind: 'write', record, mends };
+  const responses = yield { kind: 'write', record, mends };
   if (key.writing === record) key.writing = undefined;
-  if (answers === undefined) return false;
+  if (responses === undefined) return false;
   if (record.stamp > key.agreed) key.agreed = record.stamp;
   return true;
 }
@@ -39,7 +39,7 @@ export function* writeRecord(key: LedKey, record: AgreedRecord, mends?: Reported
 export function* settle(
   lead: Leadership,
   key: LedKey,
-  state: AgreedRecord,
+  state: LinearizableRecord,
 ): Asking<'held' | 'written' | undefined> {
   let how: 'held' | 'written' = 'held';
   while (key.agreed < state.stamp) {

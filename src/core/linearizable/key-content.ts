@@ -23,9 +23,9 @@ import {
   sizeOf,
 } from '../crdt/fields.ts';
 import { StateReader, StateWriter } from '../crdt/state-codec.ts';
-import type { AgreedRecord } from './linearizable-record.ts';
-import { agreedWriter } from './revision-context.ts';
-import { countTotal, isTotals, type TotalChange, type TotalRefusal } from './running-totals.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
+import { linearizableWriter } from './revision-context.ts';
+import { countTotal, isTotals, type TotalChange, type TotalRejection } from './running-totals.ts';
 
 export type KeyContent =
   | { readonly kind: 'plain'; readonly value: Uint8Array }
@@ -35,7 +35,7 @@ const plain = 0;
 const merged = 1;
 
 /** Covers everything that its only writer will ever have made. */
-const clock: readonly Dot[] = [{ ...agreedWriter, counter: counterMax }];
+const clock: readonly Dot[] = [{ ...linearizableWriter, counter: counterMax }];
 
 export function encodeContent(content: KeyContent): Uint8Array {
   if (content.kind === 'plain') {
@@ -77,14 +77,14 @@ export type UpdatedContent =
   | { readonly kind: 'too-many-members' }
   /** All that was asked for are running totals that have been counted. */
   | { readonly kind: 'counted-before' }
-  | TotalRefusal;
+  | TotalRejection;
 
 /**
  * `membersMax`: how many members and fields the value may have in total. A value that has more may still get smaller. `stamp`:
  * that of the record which the update makes.
  */
 export function updateContent(
-  { value, revision }: Pick<AgreedRecord, 'value' | 'revision'>,
+  { value, revision }: Pick<LinearizableRecord, 'value' | 'revision'>,
   changes: readonly ContentChange[],
   membersMax: number,
   stamp: number,
@@ -93,7 +93,7 @@ export function updateContent(
   if (before?.kind === 'plain') return { kind: 'type-mismatch' };
   // Greater than at every earlier change, because each of them raised the revision.
   const counter = revision + 1;
-  const write = { dot: { ...agreedWriter, counter }, writtenAt: counter, hasSeen: () => true };
+  const write = { dot: { ...linearizableWriter, counter }, writtenAt: counter, hasSeen: () => true };
   const start = before?.fields ?? [];
   let made = start;
   let isCounted = true;

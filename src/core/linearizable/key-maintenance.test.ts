@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest';
-import { type AgreedRecord, absentSince } from './linearizable-record.ts';
+import { type LinearizableRecord, absentSince } from './linearizable-record.ts';
 import type { Asking } from './asking.ts';
 import { writeRecord } from './key-agreement.ts';
 import { collectDeletion, isCollectable, repairRecord, rewriteRecord } from './key-maintenance.ts';
 import { Leadership } from './leadership.ts';
 import { stampOf } from './stamp.ts';
 
-const deletion: AgreedRecord = { ...absentSince(0), stamp: stampOf(1, 5), revision: stampOf(1, 4) };
-const shownBy = (owner: number, record: AgreedRecord | undefined) => ({
+const deletion: LinearizableRecord = { ...absentSince(0), stamp: stampOf(1, 5), revision: stampOf(1, 4) };
+const shownBy = (owner: number, record: LinearizableRecord | undefined) => ({
   ...{ owner, record, stamp: record?.stamp ?? 0, floor: 0 },
 });
 const majority = [shownBy(1, deletion), shownBy(2, deletion)];
@@ -66,16 +66,16 @@ test('a deletion that one owner lacks is written again, for a later round', () =
 });
 
 test('a damaged record is mended with what was known after its damage was told', () => {
-  const damage = { owner: 3, damage: 12 };
+  const corruption = { owner: 3, damage: 12 };
   const steps = begin((lead) =>
     rewriteRecord(
       lead,
       lead.use('k', () => undefined),
-      damage,
+      corruption,
     ),
   );
   const record = { ...deletion, stamp: stampOf(2, 1) };
-  expect(steps.next(majority).value).toEqual({ kind: 'write', record, mends: damage });
+  expect(steps.next(majority).value).toEqual({ kind: 'write', record, mends: corruption });
 });
 
 test('a leader forgets a key of which nobody knew whether it was stored, once all owners have shown it', () => {

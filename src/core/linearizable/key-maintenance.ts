@@ -1,7 +1,7 @@
 /** What a leader does for a key when no client asks: it collects deletions, mends damaged records, and hands keys over to new owners. */
 
-import type { AgreedRecord } from './linearizable-record.ts';
-import type { Asking, ReportedDamage } from './asking.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
+import type { Asking, ReportedCorruption } from './asking.ts';
 import { latestState, settle, writeRecord } from './key-agreement.ts';
 import type { Leadership, LedKey } from './leadership.ts';
 import { floorOf } from './shown-state.ts';
@@ -11,7 +11,7 @@ import { roundOf } from './stamp.ts';
  * Whether a leader may collect the deletion at all: only in a later round than that of the deletion. By then no owner accepts a
  * record that was written before it.
  */
-export function isCollectable({ stamp, value }: AgreedRecord, { round }: Leadership): boolean {
+export function isCollectable({ stamp, value }: LinearizableRecord, { round }: Leadership): boolean {
   return stamp !== 0 && value === undefined && roundOf(stamp) < round;
 }
 
@@ -23,7 +23,7 @@ export function isCollectable({ stamp, value }: AgreedRecord, { round }: Leaders
 export function* collectDeletion(
   lead: Leadership,
   key: LedKey,
-  mayCollect: (deletion: AgreedRecord) => boolean,
+  mayCollect: (deletion: LinearizableRecord) => boolean,
 ): Asking<boolean> {
   const state = yield* latestState(lead, key);
   if (state === undefined) return false;
@@ -60,10 +60,10 @@ export function* repairRecord(lead: Leadership, key: LedKey): Asking<boolean> {
  * Writes the key again, whatever the owners hold. This is for an owner that reported a damaged record, and for a next owner: the
  * leader does not ask it yet, and it may have promised a later round than that of the record.
  */
-export function* rewriteRecord(lead: Leadership, key: LedKey, damage?: ReportedDamage): Asking<boolean> {
+export function* rewriteRecord(lead: Leadership, key: LedKey, corruption?: ReportedCorruption): Asking<boolean> {
   const state = yield* latestState(lead, key);
   if (state === undefined) return false;
-  return yield* writeRecord(key, { ...state, stamp: lead.nextStamp() }, damage);
+  return yield* writeRecord(key, { ...state, stamp: lead.nextStamp() }, corruption);
 }
 
 /**

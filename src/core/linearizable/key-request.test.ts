@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
-import { type AgreedRecord, absentSince } from './linearizable-record.ts';
+import { type LinearizableRecord, absentSince } from './linearizable-record.ts';
 import { noRequests, type RequestMark, withRequest } from './applied-requests.ts';
 import { type Condition, decideRequest, type KeyRequest, type RequestRules } from './key-request.ts';
 
 const data = Uint8Array.of(1);
 const mark: RequestMark = { id: new Uint8Array(8), body: 5 };
-const present: AgreedRecord = {
+const present: LinearizableRecord = {
   stamp: 50,
   revision: 40,
   writtenAt: 1,
@@ -14,7 +14,7 @@ const present: AgreedRecord = {
   forgotten: 0,
   value: data,
 };
-const deleted: AgreedRecord = { ...present, value: undefined };
+const deleted: LinearizableRecord = { ...present, value: undefined };
 const rules: RequestRules = { nowMicros: 9, requestsMax: 32, nextStamp: () => 60 };
 const put = (more: Partial<KeyRequest> = {}): KeyRequest => ({
   condition: undefined,
@@ -24,7 +24,7 @@ const put = (more: Partial<KeyRequest> = {}): KeyRequest => ({
   ...more,
 });
 
-const conditions: [string, Condition, AgreedRecord, boolean][] = [
+const conditions: [string, Condition, LinearizableRecord, boolean][] = [
   ['absent, and it is', { kind: 'absent' }, absentSince(0), true],
   ['absent, and it is deleted', { kind: 'absent' }, deleted, true],
   ['absent, and it is not', { kind: 'absent' }, present, false],
@@ -56,7 +56,7 @@ test('a write has a stamp of its own, and that is its revision', () => {
 });
 
 test('what only moves the expiry keeps the revision', () => {
-  const change = ({ value }: AgreedRecord) => ({ value, expiresAt: 2_000, keepsRevision: true });
+  const change = ({ value }: LinearizableRecord) => ({ value, expiresAt: 2_000, keepsRevision: true });
   const decision = decideRequest(present, put({ change }), rules);
   expect(decision).toMatchObject({ record: { stamp: 60, revision: 40, expiresAt: 2_000, value: data } });
 });
@@ -87,7 +87,7 @@ test('a read changes nothing', () => {
 });
 
 test('a replayed touch shows the revision that the key still has', () => {
-  const change = ({ value }: AgreedRecord) => ({ value, expiresAt: 2_000, keepsRevision: true });
+  const change = ({ value }: LinearizableRecord) => ({ value, expiresAt: 2_000, keepsRevision: true });
   const touched = decideRequest(present, put({ mark, change }), rules);
   const { record } = touched.kind === 'write' ? touched : expect.fail('nothing was written');
   expect(decideRequest(record, put({ mark, change }), rules)).toEqual({ kind: 'replayed', revision: 40 });

@@ -1,6 +1,6 @@
 /** What a client asks of a linearizable key, and what the leader makes of it. */
 
-import type { AgreedRecord } from './linearizable-record.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import { findRequest, type RequestMark, withRequest } from './applied-requests.ts';
 import { isRevisionFloor } from './revision-floor.ts';
 
@@ -31,7 +31,7 @@ export interface KeyRequest {
    * false. A request without `change` only reads. `stamp` and `nowMicros` are those of the new record.
    */
   readonly change:
-    | ((state: AgreedRecord, stamp: number, nowMicros: number) => ChangedValue | undefined)
+    | ((state: LinearizableRecord, stamp: number, nowMicros: number) => ChangedValue | undefined)
     | undefined;
   /** `undefined`: a request that is sent again counts again. */
   readonly mark: RequestMark | undefined;
@@ -45,11 +45,11 @@ export interface KeyRequest {
 export interface WaitingRequest {
   readonly request: KeyRequest;
   /** What it has made of the key, once another request has taken it along. */
-  made: AgreedRecord | undefined;
+  made: LinearizableRecord | undefined;
 }
 
 export type RequestDecision =
-  | { readonly kind: 'write'; readonly record: AgreedRecord }
+  | { readonly kind: 'write'; readonly record: LinearizableRecord }
   /** The request was applied before, under this revision. */
   | { readonly kind: 'replayed'; readonly revision: number }
   /** The request only reads, its condition is false, or it cannot be done. */
@@ -67,7 +67,7 @@ export interface RequestRules {
 }
 
 export function decideRequest(
-  state: AgreedRecord,
+  state: LinearizableRecord,
   { condition, change, mark, isRetry }: KeyRequest,
   { nowMicros, requestsMax, nextStamp }: RequestRules,
 ): RequestDecision {
@@ -100,11 +100,11 @@ export function decideRequest(
  * The revision that the key had after the request that was applied under this stamp. One that kept the revision has none of its own, and the key
  * still has the older one, unless it was written since.
  */
-export function revisionUnder(stamp: number, { revision }: AgreedRecord): number {
+export function revisionUnder(stamp: number, { revision }: LinearizableRecord): number {
   return Math.min(stamp, revision);
 }
 
-function holds(condition: Condition, { stamp, revision, value }: AgreedRecord): boolean {
+function holds(condition: Condition, { stamp, revision, value }: LinearizableRecord): boolean {
   switch (condition.kind) {
     case 'absent':
       return value === undefined;

@@ -3,7 +3,7 @@
  * promised a greater one, or when the partition gets other owners. Then the process drops all of this.
  */
 
-import type { AgreedRecord } from './linearizable-record.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import { requestsMax } from './applied-requests.ts';
 import type { WaitingRequest } from './key-request.ts';
 import type { OwnerGroups } from './owner-groups.ts';
@@ -15,11 +15,11 @@ export interface LedKey {
    * The newest state, even if it is still on its way to the owners: the next write starts from it. `undefined`: the owners have
    * to be asked.
    */
-  latest: AgreedRecord | undefined;
+  latest: LinearizableRecord | undefined;
   /** A majority is known to hold the record with this stamp, which includes what all earlier records did. -1: none is known. */
   agreed: number;
   /** The last record that was sent to the owners, until that has ended. */
-  writing: AgreedRecord | undefined;
+  writing: LinearizableRecord | undefined;
   /** Requests that are made together when the present write has ended. */
   waiting: readonly WaitingRequest[];
   /** How many work on the key. */
@@ -85,7 +85,7 @@ export class Leadership {
    * A record of this round is the newest one: nobody else writes in the round, and the leader's store takes each record before it
    * is sent.
    */
-  use(name: string, readOwn: () => AgreedRecord | undefined): LedKey {
+  use(name: string, readOwn: () => LinearizableRecord | undefined): LedKey {
     let key = this.#keys?.get(name);
     if (key === undefined) {
       const own = readOwn();

@@ -4,17 +4,17 @@ import { expect, test } from 'vitest';
 import { MalformedError } from '../binary.ts';
 import { toHex } from '../bytes.ts';
 import { decodeRecord } from '../causality/record-codec.ts';
-import type { AgreedRecord } from './linearizable-record.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import {
-  decodeAgreedRecord,
-  encodeAgreedRecord,
-  isAgreedRecord,
+  decodeLinearizableRecord,
+  encodeLinearizableRecord,
+  isLinearizableRecord,
   stampOfRecord,
 } from './linearizable-record-codec.ts';
 import { noRequests, withRequest } from './applied-requests.ts';
 
 const mark = { id: Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8), body: 0xa1b2c3d4 };
-const value: AgreedRecord = {
+const value: LinearizableRecord = {
   stamp: 2 ** 27 + 3,
   revision: 2 ** 27 + 1,
   writtenAt: 1_000_000,
@@ -23,14 +23,14 @@ const value: AgreedRecord = {
   forgotten: 300,
   value: Uint8Array.of(0xca, 0xfe),
 };
-const deletion: AgreedRecord = { ...value, expiresAt: undefined, requests: noRequests, value: undefined };
+const deletion: LinearizableRecord = { ...value, expiresAt: undefined, requests: noRequests, value: undefined };
 
 test('the bytes of format 5 are fixed for ever', () => {
   const stamps = '03000008000000000100000800000000';
   const request = '0102030405060708d4c3b2a10100000800000000';
   const body = `0502${stamps}c0843d80897aac0201${request}cafe`;
-  expect(toHex(encodeAgreedRecord(value, crc32)).slice(0, -8)).toBe(body);
-  expect(toHex(encodeAgreedRecord(deletion, crc32)).slice(0, -8)).toBe(`0501${stamps}c0843dac0200`);
+  expect(toHex(encodeLinearizableRecord(value, crc32)).slice(0, -8)).toBe(body);
+  expect(toHex(encodeLinearizableRecord(deletion, crc32)).slice(0, -8)).toBe(`0501${stamps}c0843dac0200`);
 });
 
 test('what is encoded is decoded', () => {
@@ -47,39 +47,39 @@ test('what is encoded is decoded', () => {
       fc.integer({ min: 0, max: 32 }),
       fc.option(fc.uint8Array(), { nil: undefined }),
     )
-    .map(([{ stamp, revision }, writtenAt, expiresAt, count, bytes]): AgreedRecord => {
+    .map(([{ stamp, revision }, writtenAt, expiresAt, count, bytes]): LinearizableRecord => {
       const requests = new Uint8Array(count * 20).fill(7);
       return { stamp, revision, writtenAt, expiresAt, requests, forgotten: revision, value: bytes };
     });
   fc.assert(
     fc.property(records, (record) => {
-      const bytes = encodeAgreedRecord(record, crc32);
-      expect(decodeAgreedRecord(bytes, crc32)).toEqual(record);
+      const bytes = encodeLinearizableRecord(record, crc32);
+      expect(decodeLinearizableRecord(bytes, crc32)).toEqual(record);
       expect(stampOfRecord(bytes)).toBe(record.stamp);
     }),
   );
 });
 
 test('every single damaged byte is found', () => {
-  const bytes = encodeAgreedRecord(value, crc32);
+  const bytes = encodeLinearizableRecord(value, crc32);
   for (let at = 0; at < bytes.length; at++) {
-    const damaged = bytes.slice();
-    damaged[at] = (damaged[at] as number) ^ 0x10;
-    expect(() => decodeAgreedRecord(damaged, crc32)).toThrow(MalformedError);
-    expect(() => stampOfRecord(damaged, crc32)).toThrow(MalformedError);
+    const corrupt = bytes.slice();
+    corrupt[at] = (corrupt[at] as number) ^ 0x10;
+    expect(() => decodeLinearizableRecord(corrupt, crc32)).toThrow(MalformedError);
+    expect(() => stampOfRecord(corrupt, crc32)).toThrow(MalformedError);
   }
   for (let length = 0; length < bytes.length; length++)
-    expect(() => decodeAgreedRecord(bytes.subarray(0, length), crc32)).toThrow(MalformedError);
+    expect(() => decodeLinearizableRecord(bytes.subarray(0, length), crc32)).toThrow(MalformedError);
 });
 
 test('no record of another bucket passes for one of these, nor the other way round', () => {
-  const bytes = encodeAgreedRecord(value, crc32);
-  expect(isAgreedRecord(bytes)).toBe(true);
+  const bytes = encodeLinearizableRecord(value, crc32);
+  expect(isLinearizableRecord(bytes)).toBe(true);
   expect(() => decodeRecord(bytes, crc32)).toThrow('record format 5');
   for (const format of [1, 2, 3, 4, 6]) {
     const other = bytes.slice();
     other[0] = format;
-    expect(isAgreedRecord(other)).toBe(false);
-    expect(() => decodeAgreedRecord(other)).toThrow(`record format ${format}`);
+    expect(isLinearizableRecord(other)).toBe(false);
+    expect(() => decodeLinearizableRecord(other)).toThrow(`record format ${format}`);
   }
 });

@@ -15,7 +15,7 @@
  */
 
 import { ByteReader, ByteWriter, type Crc32, MalformedError, varintLength } from '../binary.ts';
-import type { AgreedRecord } from './linearizable-record.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import { readRequests, writeRequests } from './applied-requests.ts';
 
 const format = 5;
@@ -26,7 +26,7 @@ const crcLength = 4;
 const fixedLength = 1 + 8 + 8 + 1 + 1;
 
 /** `record`: never that of an absent key, because those are not stored. */
-export function encodeAgreedRecord(record: AgreedRecord, crc32: Crc32): Uint8Array {
+export function encodeLinearizableRecord(record: LinearizableRecord, crc32: Crc32): Uint8Array {
   const { stamp, revision, writtenAt, expiresAt, forgotten, requests, value } = record;
   const times = varintLength(writtenAt) + (expiresAt === undefined ? 0 : varintLength(expiresAt));
   const variable = times + varintLength(forgotten) + requests.length + (value?.length ?? 0);
@@ -45,7 +45,7 @@ export function encodeAgreedRecord(record: AgreedRecord, crc32: Crc32): Uint8Arr
 }
 
 /** Whether these are the bytes of a linearizable key's record, and not those of any other key's. */
-export function isAgreedRecord(bytes: Uint8Array): boolean {
+export function isLinearizableRecord(bytes: Uint8Array): boolean {
   return bytes[0] === format;
 }
 
@@ -58,7 +58,7 @@ export function mayGo(bytes: Uint8Array): boolean {
  * The value and the requests are views of `bytes`. Leave out `crc32` only for bytes that have just passed a checksum, such as
  * those that a store returns. Throws MalformedError.
  */
-export function decodeAgreedRecord(bytes: Uint8Array, crc32?: Crc32): AgreedRecord {
+export function decodeLinearizableRecord(bytes: Uint8Array, crc32?: Crc32): LinearizableRecord {
   const reader = openRecord(bytes, crc32);
   const flags = reader.u8();
   if (flags > (flagDeletion | flagExpiry)) throw new MalformedError(`record flags ${flags}`);
@@ -86,7 +86,7 @@ export function stampOfRecord(bytes: Uint8Array, crc32?: Crc32): number {
 function openRecord(bytes: Uint8Array, crc32: Crc32 | undefined): ByteReader {
   const bodyLength = bytes.length - crcLength;
   if (bodyLength < fixedLength) throw new MalformedError('truncated');
-  if (!isAgreedRecord(bytes)) throw new MalformedError(`record format ${bytes[0]} of a linearizable key`);
+  if (!isLinearizableRecord(bytes)) throw new MalformedError(`record format ${bytes[0]} of a linearizable key`);
   if (
     crc32 !== undefined &&
     crc32(bytes.subarray(0, bodyLength)) >>> 0 !== new ByteReader(bytes, bodyLength).u32()

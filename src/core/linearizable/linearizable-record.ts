@@ -5,7 +5,7 @@
 
 import { noRequests } from './applied-requests.ts';
 
-export interface AgreedRecord {
+export interface LinearizableRecord {
   /** See `stamp.ts`. 0: the key has no record. */
   readonly stamp: number;
   /**
@@ -29,7 +29,7 @@ export interface AgreedRecord {
  * The state of a key without a record. `floor`: the greatest revision of all deletions that were collected in its partition. One
  * of them may have been of this key, so the key must not show a smaller revision again.
  */
-export function absentSince(floor: number): AgreedRecord {
+export function absentSince(floor: number): LinearizableRecord {
   return {
     stamp: 0,
     revision: floor,

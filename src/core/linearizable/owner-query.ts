@@ -9,7 +9,7 @@ export interface AskedKey extends KeyPartition {
 }
 
 /** See `OwnerCall`. Records travel encoded. */
-export type OwnerQuestion =
+export type OwnerQuery =
   | { readonly kind: 'show'; readonly round: number; readonly isStampEnough: boolean }
   | { readonly kind: 'store'; readonly record: Uint8Array; readonly mends: number }
   | {
@@ -19,7 +19,7 @@ export type OwnerQuestion =
       readonly revision: number;
     };
 
-export interface PromiseQuestion {
+export interface PromiseQuery {
   readonly kind: 'promise';
   readonly round: number;
   readonly leader: Leader;

@@ -7,11 +7,11 @@ import { type Actor, type Dot, emptyClock, type VectorClock } from '../causality
 import type { CausalContext } from '../causality/record.ts';
 import { revisionReplica } from '../identity.ts';
 
-export const agreedWriter: Actor = { replica: revisionReplica, epoch: 1 };
+export const linearizableWriter: Actor = { replica: revisionReplica, epoch: 1 };
 
 /** `undefined` for a key that was never written. */
 export function dotOfRevision(revision: number): Dot | undefined {
-  const { replica, epoch } = agreedWriter;
+  const { replica, epoch } = linearizableWriter;
   return revision === 0 ? undefined : { replica, epoch, counter: revision };
 }
 
@@ -32,6 +32,6 @@ export function contextOfRevision(revision: number): CausalContext {
 export function revisionOfContext({ clock, dots }: CausalContext): number {
   const [first, ...others] = [...clock, ...dots];
   if (first === undefined) return 0;
-  const isOwn = first.replica === agreedWriter.replica && first.epoch === agreedWriter.epoch;
+  const isOwn = first.replica === linearizableWriter.replica && first.epoch === linearizableWriter.epoch;
   return isOwn && others.length === 0 ? first.counter : -1;
 }

@@ -20,7 +20,7 @@ import {
   withField,
 } from '../crdt/fields.ts';
 import type { Assignment } from '../crdt/lww-register.ts';
-import { agreedWriter } from './revision-context.ts';
+import { linearizableWriter } from './revision-context.ts';
 
 export interface TotalChange {
   /** Of the counter. */
@@ -33,7 +33,7 @@ export interface TotalChange {
   readonly total: bigint;
 }
 
-export type TotalRefusal =
+export type TotalRejection =
   /** The client has no row. An earlier attempt may have been counted when it had one. */
   | { readonly kind: 'writer-expired' }
   /** A call with this sequence had another total. */
@@ -42,7 +42,7 @@ export type TotalRefusal =
 export type CountedTotal =
   | { readonly kind: 'counted'; readonly fields: Fields }
   | { readonly kind: 'counted-before' }
-  | TotalRefusal;
+  | TotalRejection;
 
 /** A counter remembers so many clients. */
 export const writersMax = 4_096;
@@ -81,7 +81,7 @@ function counted(
   made: { readonly place: Pick<Field, 'path' | 'type'>; readonly rows: Uint8Array; readonly amount: bigint },
 ): CountedTotal {
   const changed = changeFields(fields, { path, type: 'count', change: made.amount }, write);
-  const assignment: Assignment = { ...agreedWriter, counter: 1, writtenAt: 0, value: made.rows };
+  const assignment: Assignment = { ...linearizableWriter, counter: 1, writtenAt: 0, value: made.rows };
   return { kind: 'counted', fields: withField(changed, { ...made.place, dots: [], state: [assignment] }) };
 }
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type AgreedRecord, absentSince } from './linearizable-record.ts';
+import { type LinearizableRecord, absentSince } from './linearizable-record.ts';
 import { noRequests } from './applied-requests.ts';
 import type { OwnersCall } from './asking.ts';
 import type { KeyRequest } from './key-request.ts';
@@ -9,7 +9,7 @@ import type { ShownState } from './shown-state.ts';
 import { stampOf } from './stamp.ts';
 
 const groups = [[1, 2, 3]];
-const found: AgreedRecord = {
+const found: LinearizableRecord = {
   stamp: stampOf(1, 5),
   revision: stampOf(1, 5),
   writtenAt: 1,
@@ -20,7 +20,7 @@ const found: AgreedRecord = {
 };
 const read: KeyRequest = { condition: undefined, change: undefined, mark: undefined, isRetry: false };
 const put: KeyRequest = { ...read, change: () => ({ value: Uint8Array.of(2), expiresAt: undefined }) };
-const shownBy = (owner: number, record: AgreedRecord | undefined): ShownState => ({
+const shownBy = (owner: number, record: LinearizableRecord | undefined): ShownState => ({
   ...{ owner, record, stamp: record?.stamp ?? 0, floor: 0 },
 });
 
@@ -30,21 +30,21 @@ const clockAt = (nowMicros: number, ageMs = 0) => ({ wallMicros: () => nowMicros
 function play(
   lead: Leadership,
   request: KeyRequest,
-  answers: readonly (readonly ShownState[] | undefined)[],
+  responses: readonly (readonly ShownState[] | undefined)[],
   {
     own,
     nowMicros = 50,
     ageMs,
-  }: { readonly own?: AgreedRecord; readonly nowMicros?: number; readonly ageMs?: number } = {},
+  }: { readonly own?: LinearizableRecord; readonly nowMicros?: number; readonly ageMs?: number } = {},
 ): { readonly asked: readonly OwnersCall[]; readonly served: ServedRequest } {
   const key: LedKey = lead.use('k', () => own);
   const steps = serveRequest(lead, key, request, clockAt(nowMicros, ageMs));
   const asked: OwnersCall[] = [];
   let step = steps.next();
-  for (const answer of answers) {
+  for (const response of responses) {
     if (step.done === true) break;
     asked.push(step.value);
-    step = steps.next(answer);
+    step = steps.next(response);
   }
   if (step.done !== true) expect.fail(`the owners are asked once more: ${step.value.kind}`);
   lead.release('k');
@@ -70,8 +70,8 @@ test('what a majority holds is shown as it is, and the question for it has confi
 });
 
 test('what fewer hold is written again under a new stamp before it is shown', () => {
-  const answers = [[shownBy(1, found), shownBy(3, undefined)], []];
-  const { asked, served } = play(new Leadership(2, groups), read, answers);
+  const responses = [[shownBy(1, found), shownBy(3, undefined)], []];
+  const { asked, served } = play(new Leadership(2, groups), read, responses);
   const record = { ...found, stamp: stampOf(2, 1) };
   expect(asked).toEqual([{ kind: 'read' }, { kind: 'write', record, mends: undefined }]);
   expect(served).toMatchObject({ kind: 'unchanged', state: { revision: found.revision } });
@@ -88,8 +88,8 @@ test('what the leader has written itself is shown when a majority has confirmed 
 });
 
 test('a value whose time is over is deleted before anybody is told that it is gone', () => {
-  const answers = [[shownBy(1, found), shownBy(2, found)], []];
-  const { asked, served } = play(new Leadership(2, groups), read, answers, { nowMicros: 100, ageMs: 1 });
+  const responses = [[shownBy(1, found), shownBy(2, found)], []];
+  const { asked, served } = play(new Leadership(2, groups), read, responses, { nowMicros: 100, ageMs: 1 });
   expect(asked.map(({ kind }) => kind)).toEqual(['read', 'write']);
   // It has a revision of its own: a client that had seen the value must not take the key for unchanged.
   expect(served).toMatchObject({ state: { value: undefined, revision: stampOf(2, 1) } });

@@ -1,6 +1,6 @@
 /** How a leader carries out the request of a client. */
 
-import type { AgreedRecord } from './linearizable-record.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import type { Asking } from './asking.ts';
 import { waitForTurn, withWaiting } from './combined-requests.ts';
 import { type ExpiryClock, expires, onCurrentClock, remainingMicros } from './expiry.ts';
@@ -12,7 +12,7 @@ export type ServedRequest =
   /** `isReplayed`: by an earlier attempt at the same request. */
   | { readonly kind: 'written'; readonly revision: number; readonly isReplayed: boolean }
   /** The answer to a read, or the state in which the condition is false. */
-  | { readonly kind: 'unchanged'; readonly state: AgreedRecord }
+  | { readonly kind: 'unchanged'; readonly state: LinearizableRecord }
   /** See `RequestDecision`. */
   | { readonly kind: 'forgotten' | 'id-reused' }
   /** `isSent`: the write may still happen. */
@@ -36,7 +36,7 @@ export function* serveRequest(
     if (turn.kind === 'failed') return turn;
   }
   // Others may have written it while this request waited.
-  const latest = key.latest as AgreedRecord;
+  const latest = key.latest as LinearizableRecord;
   // From here to the write there is no `yield`, so no two requests start from the same state.
   const nowMicros = clock.wallMicros();
   let state = latest;
@@ -74,9 +74,9 @@ export function* serveRequest(
 function deleteExpired(
   lead: Leadership,
   key: LedKey,
-  expired: AgreedRecord,
+  expired: LinearizableRecord,
   nowMicros: number,
-): AgreedRecord {
+): LinearizableRecord {
   const stamp = lead.nextStamp();
   const deletion = {
     ...expired,

@@ -1,6 +1,6 @@
 /** What several owners show of a key, taken together. */
 
-import { type AgreedRecord, absentSince } from './linearizable-record.ts';
+import { type LinearizableRecord, absentSince } from './linearizable-record.ts';
 import { isMajority, type OwnerGroups } from './owner-groups.ts';
 
 /** What one owner shows. */
@@ -11,7 +11,7 @@ export interface ShownState {
   /** Of the partition: see `absentSince`. */
   readonly floor: number;
   /** `undefined`: there is none, or only its stamp was asked for. */
-  readonly record: AgreedRecord | undefined;
+  readonly record: LinearizableRecord | undefined;
 }
 
 export interface NewestState {
@@ -19,7 +19,7 @@ export interface NewestState {
   readonly stamp: number;
   readonly floor: number;
   /** Whether a majority holds the record with that stamp. Then it is the key's state, and any node may answer with it. */
-  readonly isAgreed: boolean;
+  readonly isLinearizable: boolean;
 }
 
 export function newestOf(groups: OwnerGroups, shown: readonly ShownState[]): NewestState {
@@ -27,14 +27,14 @@ export function newestOf(groups: OwnerGroups, shown: readonly ShownState[]): New
   for (const state of shown) if (state.stamp > stamp) stamp = state.stamp;
   const holds = (owner: number): boolean =>
     shown.some((state) => state.owner === owner && state.stamp === stamp);
-  return { stamp, floor: floorOf(shown), isAgreed: isMajority(groups, holds) };
+  return { stamp, floor: floorOf(shown), isLinearizable: isMajority(groups, holds) };
 }
 
 /** The state with this stamp. `undefined`: nobody has shown more than its stamp. */
 export function stateOf(
   { stamp, floor }: Pick<NewestState, 'stamp' | 'floor'>,
   shown: readonly ShownState[],
-): AgreedRecord | undefined {
+): LinearizableRecord | undefined {
   if (stamp === 0) return absentSince(floor);
   return shown.find((state) => state.stamp === stamp && state.record !== undefined)?.record;
 }

@@ -60,7 +60,7 @@ export type DetectorAction =
   | { readonly kind: 'announce'; readonly incarnation: number };
 
 /** One peer, as this node sees it. */
-export interface PeerJudgement {
+export interface PeerAssessment {
   readonly state: PeerState;
   /** Why, in one sentence. */
   readonly reason: string;
@@ -96,7 +96,7 @@ type Unwatched = { -readonly [K in keyof FoundState]: FoundState[K] };
 /** What this node thinks of a peer that it does not listen to, until a verdict comes. */
 const unaccused = { state: 'up', reason: 'nobody who listens to it complains' } as const;
 /** Helpers asked at once. */
-const helpersMax = 2;
+const probersMax = 2;
 /** A timer of this node that is so much late is a bad sign. */
 const timerLateMs = 250;
 /** Hearsay is weighed again this often, because whoever said it may have failed since. */
@@ -116,9 +116,9 @@ export class FailureDetector {
   #lookedMs: number;
   #weighedMs: number;
   /** Nobody is judged before this. */
-  #judgeFromMs = 0;
+  #checkFromMs = 0;
   /** Where the next turn of helpers begins. Each node begins elsewhere, because all may notice the same failure at once. */
-  #nextHelper: number;
+  #nextProber: number;
   readonly #probed = { reached: 0, unreached: 0, unanswered: 0 };
   #incarnation = 0;
   #verdictsChanged = false;
@@ -132,7 +132,7 @@ export class FailureDetector {
     this.#health = new LocalHealth(nowMs);
     this.#lookedMs = nowMs;
     this.#weighedMs = nowMs;
-    this.#nextHelper = peers.filter((node) => node < self).length;
+    this.#nextProber = peers.filter((node) => node < self).length;
     this.#divide(peers, nowMs);
   }
 
@@ -177,7 +177,7 @@ export class FailureDetector {
   }
 
   /** What is thought of a peer. `undefined` for this node and for strangers. */
-  judgement(node: string, nowMs: number): PeerJudgement | undefined {
+  assessment(node: string, nowMs: number): PeerAssessment | undefined {
     const incarnation = this.#hearsay.incarnationOf(node);
     const watched = this.#watched.get(node);
     if (watched !== undefined) {
@@ -219,21 +219,21 @@ export class FailureDetector {
     this.#noticeStandstill(nowMs);
     const peer = this.#watched.get(node);
     if (peer !== undefined) {
-      const { refuses } = peer.suspicion;
+      const { rejects } = peer.suspicion;
       peer.suspicion.broke(channel, why);
-      if (peer.suspicion.refuses !== refuses) this.#verdictsChanged = true;
-      this.#judge(node, peer, nowMs);
+      if (peer.suspicion.rejects !== rejects) this.#verdictsChanged = true;
+      this.#check(node, peer, nowMs);
     }
     return this.#take();
   }
 
   /** A helper tells what became of its probe. */
-  probeEnded(node: string, helper: string, reached: boolean, nowMs: number): readonly DetectorAction[] {
+  probeEnded(node: string, prober: string, reached: boolean, nowMs: number): readonly DetectorAction[] {
     this.#noticeStandstill(nowMs);
     const peer = this.#watched.get(node);
-    if (peer?.suspicion.awaits(helper) === true && nowMs >= this.#judgeFromMs) {
+    if (peer?.suspicion.awaits(prober) === true && nowMs >= this.#checkFromMs) {
       this.#probed[reached ? 'reached' : 'unreached']++;
-      const step = peer.suspicion.probed(helper, reached, nowMs, this.#health.factor(nowMs));
+      const step = peer.suspicion.probed(prober, reached, nowMs, this.#health.factor(nowMs));
       this.#follow(node, peer, step, nowMs);
     }
     return this.#take();
@@ -258,7 +258,7 @@ export class FailureDetector {
     const lateMs = nowMs - this.#lookedMs - this.#options.lookMs;
     if (!this.#noticeStandstill(nowMs) && lateMs >= timerLateMs) this.#health.badSign(nowMs);
     this.#lookedMs = nowMs;
-    for (const [node, peer] of this.#watched) this.#judge(node, peer, nowMs);
+    for (const [node, peer] of this.#watched) this.#check(node, peer, nowMs);
     if (nowMs - this.#weighedMs >= weighMs) {
       this.#weighedMs = nowMs;
       for (const [node, unwatched] of this.#unwatched) {
@@ -300,16 +300,16 @@ export class FailureDetector {
     this.#listenersOf = listenersOf;
   }
 
-  #judge(node: string, peer: Watched, nowMs: number): void {
-    if (nowMs < this.#judgeFromMs) return;
-    for (const helper of peer.suspicion.takeSilentHelpers(nowMs)) {
+  #check(node: string, peer: Watched, nowMs: number): void {
+    if (nowMs < this.#checkFromMs) return;
+    for (const prober of peer.suspicion.takeSilentProbers(nowMs)) {
       this.#probed.unanswered++;
       // A helper that is down cannot answer. If one that is up stays silent, this node does not hear well.
-      if (this.state(helper) === 'up') this.#health.badSign(nowMs);
+      if (this.state(prober) === 'up') this.#health.badSign(nowMs);
     }
     const context: LookContext = {
-      patience: this.#health.factor(nowMs),
-      helpers: () => this.#helpersFor(node),
+      retryBudget: this.#health.factor(nowMs),
+      probers: () => this.#probersFor(node),
     };
     const step = peer.suspicion.look(nowMs, context);
     this.#follow(node, peer, step, nowMs);
@@ -333,19 +333,19 @@ export class FailureDetector {
   }
 
   /** Helpers are up, in reach, and listen to the node themselves. They take turns, so that a bad one is not asked each time. */
-  #helpersFor(node: string): readonly string[] {
+  #probersFor(node: string): readonly string[] {
     const listeners = this.#listenersOf.get(node);
     const able = [...this.#watched]
       .filter(
-        ([helper, { suspicion }]) =>
-          helper !== node &&
+        ([prober, { suspicion }]) =>
+          prober !== node &&
           suspicion.state === 'up' &&
           suspicion.controlOpen &&
-          (listeners === undefined || listeners.has(helper)),
+          (listeners === undefined || listeners.has(prober)),
       )
-      .map(([helper]) => helper);
-    const first = this.#nextHelper++;
-    const asked = Math.min(helpersMax, able.length);
+      .map(([prober]) => prober);
+    const first = this.#nextProber++;
+    const asked = Math.min(probersMax, able.length);
     return Array.from({ length: asked }, (_, i) => able[(first + i) % able.length] as string);
   }
 
@@ -357,7 +357,7 @@ export class FailureDetector {
     const { lookMs, standstillMs, acceptablePauseMs } = this.#options;
     if (nowMs - this.#lookedMs <= lookMs + standstillMs) return false;
     this.#lookedMs = nowMs;
-    this.#judgeFromMs = nowMs + acceptablePauseMs;
+    this.#checkFromMs = nowMs + acceptablePauseMs;
     this.#health.badSign(nowMs);
     for (const { suspicion } of this.#watched.values()) suspicion.restart(nowMs);
     return true;
@@ -406,7 +406,7 @@ export class FailureDetector {
       // A peer that was not heard yet, only because this node is new, is not accused.
       if (state === 'suspect' && suspicion.heardMs === undefined) continue;
       // Neither is a peer that refuses this node: it lives, and may not know yet that this node is a member.
-      if (suspicion.refuses) continue;
+      if (suspicion.rejects) continue;
       verdicts.push({ node, state, incarnation: accusedIncarnation });
     }
     return verdicts;

@@ -29,7 +29,7 @@ import {
 } from './gossip-message.ts';
 
 /** What to answer to the digests of another node. */
-export interface GossipAnswer {
+export interface GossipResponse {
   /** What it lacks. */
   readonly deltas: readonly MemberDelta[];
   /** How far this node knows those members of which the other node knows more. */
@@ -53,7 +53,7 @@ export interface GossipStateCounters {
   /** Claims of others to know more of this node than it has written. They come from an earlier life whose clock was ahead. */
   ownEntriesClaimed: number;
   /** Deltas out of order, or with more than a member may have. */
-  refusedDeltas: number;
+  rejectedDeltas: number;
   /** Messages that had no room for all news. */
   messagesCut: number;
 }
@@ -85,7 +85,7 @@ export class GossipState {
     unknownMembers: 0,
     futureGenerations: 0,
     ownEntriesClaimed: 0,
-    refusedDeltas: 0,
+    rejectedDeltas: 0,
     messagesCut: 0,
   };
   #members: readonly Member[] = [];
@@ -166,7 +166,7 @@ export class GossipState {
    * Compares what this node knows with what another one knows. `from` is a random number: where not all fits, it decides with
    * which member to begin, so that each gets its turn.
    */
-  answer(theirs: readonly MemberDigest[], bytesMax: number, from: number, wallMicros: number): GossipAnswer {
+  response(theirs: readonly MemberDigest[], bytesMax: number, from: number, wallMicros: number): GossipResponse {
     let wanted: MemberDigest[] = [];
     const behind: MemberDigest[] = [];
     for (const digest of theirs) {
@@ -244,7 +244,7 @@ export class GossipState {
     const fresh: StateEntry[] = [];
     let last = 0;
     for (const entry of entries) {
-      if (entry.version <= last) return this.#refuse();
+      if (entry.version <= last) return this.#reject();
       last = entry.version;
       if (entry.version <= version) continue;
       fresh.push(entry);
@@ -252,7 +252,7 @@ export class GossipState {
       byKey.delete(entry.key);
       byKey.set(entry.key, entry);
     }
-    if (byKey.size > entriesMax) return this.#refuse();
+    if (byKey.size > entriesMax) return this.#reject();
     if (fresh.length === 0) return undefined;
     member.generation = generation;
     member.version = last;
@@ -260,8 +260,8 @@ export class GossipState {
     return { node, restarted, entries: fresh };
   }
 
-  #refuse(): undefined {
-    this.counters.refusedDeltas++;
+  #reject(): undefined {
+    this.counters.rejectedDeltas++;
     return undefined;
   }
 

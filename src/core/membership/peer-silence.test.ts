@@ -5,27 +5,27 @@ const awaited = { isAwaited: true, stoodStill: false };
 
 test('a peer is asked once after half of the time, and given up at its end', () => {
   const silence = new PeerSilence(1_000);
-  expect(silence.judge(9_000, awaited).kind).toBe('patient');
+  expect(silence.check(9_000, awaited).kind).toBe('patient');
   silence.sent(10_000);
-  const verdicts = [10_499, 10_500, 10_600, 11_000].map((nowMs) => silence.judge(nowMs, awaited));
+  const verdicts = [10_499, 10_500, 10_600, 11_000].map((nowMs) => silence.check(nowMs, awaited));
   expect(verdicts.map(({ kind }) => kind)).toEqual(['patient', 'probe', 'patient', 'silent']);
   silence.heard(11_000, true);
-  expect(silence.judge(11_499, awaited).kind).toBe('patient');
-  expect(silence.judge(12_000, awaited)).toEqual({ kind: 'silent', silentMs: 1_000 });
+  expect(silence.check(11_499, awaited).kind).toBe('patient');
+  expect(silence.check(12_000, awaited)).toEqual({ kind: 'silent', silentMs: 1_000 });
 });
 
 test('times without calls do not count, and the time before them does', () => {
   const silence = new PeerSilence(1_000);
   silence.sent(0);
-  silence.judge(400, { isAwaited: false, stoodStill: false });
+  silence.check(400, { isAwaited: false, stoodStill: false });
   silence.sent(5_000);
-  expect(silence.judge(5_599, awaited).kind).toBe('probe');
-  expect(silence.judge(5_600, awaited)).toEqual({ kind: 'silent', silentMs: 1_000 });
+  expect(silence.check(5_599, awaited).kind).toBe('probe');
+  expect(silence.check(5_600, awaited)).toEqual({ kind: 'silent', silentMs: 1_000 });
 });
 
 test('while this process stood still, nobody was silent', () => {
   const silence = new PeerSilence(1_000);
   silence.sent(0);
-  expect(silence.judge(60_000, { isAwaited: true, stoodStill: true }).kind).toBe('patient');
-  expect(silence.judge(60_499, awaited).kind).toBe('patient');
+  expect(silence.check(60_000, { isAwaited: true, stoodStill: true }).kind).toBe('patient');
+  expect(silence.check(60_499, awaited).kind).toBe('patient');
 });

@@ -32,7 +32,7 @@ export class PeerSilence {
   }
 
   /** `stoodStill`: this process did, so that answers may lie unread in its sockets. */
-  judge(
+  check(
     nowMs: number,
     { isAwaited, stoodStill }: { readonly isAwaited: boolean; readonly stoodStill: boolean },
   ): SilenceVerdict {

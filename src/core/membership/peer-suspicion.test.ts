@@ -5,7 +5,7 @@ const options = {
   ...{ intervalMs: 500, suspectPhi: 5, failedPhi: 8, acceptablePauseMs: 2_000, deviationMsMin: 100 },
   ...{ samplesMax: 1_000, probeTimeoutMs: 500, suspicionMs: 5_000 },
 };
-const context = { patience: 1, helpers: () => ['n2'] };
+const context = { retryBudget: 1, probers: () => ['n2'] };
 
 /** Both channels have broken, a helper was asked, and one channel is back. */
 function recovering(): PeerSuspicion {

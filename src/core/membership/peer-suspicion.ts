@@ -54,9 +54,9 @@ export interface FoundState {
 /** What a look at a peer depends on besides the peer. */
 export interface LookContext {
   /** By how much to stretch pauses and time-outs: 1 or more. */
-  readonly patience: number;
+  readonly retryBudget: number;
   /** Other nodes to ask, the first choice first. Called when a probe begins. */
-  readonly helpers: () => readonly string[];
+  readonly probers: () => readonly string[];
 }
 
 /** What follows from a look or an event. */
@@ -80,7 +80,7 @@ const nothing: SuspicionStep = { kind: 'nothing' };
 /** Comebacks are remembered for this long. */
 const comebackMs = 60_000;
 /** Answers in a row that are asked for at most. */
-const answersAskedMax = 5;
+const responsesAskedMax = 5;
 /** A silence of so many acceptable pauses is too long however unevenly the peer answered before, and however patient this node is. */
 const pausesMax = 4;
 
@@ -90,7 +90,7 @@ export class PeerSuspicion {
   readonly #phi: PhiAccrual;
   readonly #broken: Record<WatchedChannel, boolean> = { data: false, control: false };
   #brokenBecause = '';
-  #refuses = false;
+  #rejects = false;
   #state: PeerState;
   #reason: string;
   #changedMs: number;
@@ -98,7 +98,7 @@ export class PeerSuspicion {
   /** Since when phi or broken channels say that it failed. */
   #accusedMs: number | undefined;
   #probe: Probe | undefined;
-  #answersInRow = 0;
+  #responsesInRow = 0;
   #comebacks: number[] = [];
 
   /** `found`: what other nodes have found, where this node did not listen to the peer itself until now. */
@@ -131,8 +131,8 @@ export class PeerSuspicion {
   }
 
   /** Its last word was that it does not talk to this node. */
-  get refuses(): boolean {
-    return this.#refuses;
+  get rejects(): boolean {
+    return this.#rejects;
   }
 
   /** Whether heartbeats can be sent to it. */
@@ -140,31 +140,31 @@ export class PeerSuspicion {
     return !this.#broken.control && this.#heardMs !== undefined;
   }
 
-  phi(nowMs: number, patience: number): number {
-    return this.#phi.phi(nowMs, this.#options.acceptablePauseMs * patience);
+  phi(nowMs: number, retryBudget: number): number {
+    return this.#phi.phi(nowMs, this.#options.acceptablePauseMs * retryBudget);
   }
 
   /** It answered a heartbeat. `regular`: one of those that the clock sends. */
-  answered(nowMs: number, regular: boolean, patience: number): SuspicionStep {
+  answered(nowMs: number, regular: boolean, retryBudget: number): SuspicionStep {
     // The silence of a peer that was down, or was taken for it, is no sample of how it answers.
-    if (this.phi(nowMs, patience) >= this.#options.suspectPhi) {
+    if (this.phi(nowMs, retryBudget) >= this.#options.suspectPhi) {
       this.#phi.interrupt();
-      this.#answersInRow = 0;
+      this.#responsesInRow = 0;
     }
     this.#phi.heard(nowMs, regular);
     this.#broken.control = false;
-    this.#refuses = false;
+    this.#rejects = false;
     this.#accusedMs = undefined;
     this.#probe = undefined;
     const known = this.#heardMs !== undefined;
     this.#heardMs = nowMs;
     if (this.#state === 'up') return nothing;
     if (this.#state === 'suspect') return this.#change('up', 'it answered a heartbeat', nowMs);
-    this.#answersInRow++;
+    this.#responsesInRow++;
     this.#comebacks = this.#comebacks.filter((atMs) => nowMs - atMs < comebackMs);
-    const asked = Math.min(answersAskedMax, 1 + this.#comebacks.length);
-    if (this.#answersInRow < asked) {
-      this.#reason = `it came back ${this.#comebacks.length} times in the last minute, and has answered ${this.#answersInRow} of ${asked} heartbeats in a row`;
+    const asked = Math.min(responsesAskedMax, 1 + this.#comebacks.length);
+    if (this.#responsesInRow < asked) {
+      this.#reason = `it came back ${this.#comebacks.length} times in the last minute, and has answered ${this.#responsesInRow} of ${asked} heartbeats in a row`;
       return nothing;
     }
     // A peer that starts after this node has not come back.
@@ -179,13 +179,13 @@ export class PeerSuspicion {
   }
 
   /** A channel was refused or broke. One alone means little; both: its process is gone, or cannot be reached. */
-  broke(channel: WatchedChannel, { reason, refused }: WhyBroken): void {
+  broke(channel: WatchedChannel, { reason, refused: rejected }: WhyBroken): void {
     this.#broken[channel] = true;
     this.#brokenBecause = reason;
     if (channel === 'control') {
-      this.#refuses = refused;
+      this.#rejects = rejected;
       this.#phi.interrupt();
-      this.#answersInRow = 0;
+      this.#responsesInRow = 0;
     }
   }
 
@@ -197,16 +197,16 @@ export class PeerSuspicion {
   }
 
   /** Whether the helper was asked to probe the peer and has not said yet what became of it. */
-  awaits(helper: string): boolean {
-    return this.#probe?.silent.has(helper) ?? false;
+  awaits(prober: string): boolean {
+    return this.#probe?.silent.has(prober) ?? false;
   }
 
   /** A helper says whether it reached the peer. */
-  probed(helper: string, reached: boolean, nowMs: number, patience: number): SuspicionStep {
+  probed(prober: string, reached: boolean, nowMs: number, retryBudget: number): SuspicionStep {
     const probe = this.#probe;
-    if (probe === undefined || !probe.silent.delete(helper)) return nothing;
-    if (reached) probe.reachedBy ??= helper;
-    else if (probe.silent.size === 0 && probe.reachedBy === undefined) return this.#fail(nowMs, patience);
+    if (probe === undefined || !probe.silent.delete(prober)) return nothing;
+    if (reached) probe.reachedBy ??= prober;
+    else if (probe.silent.size === 0 && probe.reachedBy === undefined) return this.#fail(nowMs, retryBudget);
     return nothing;
   }
 
@@ -216,7 +216,7 @@ export class PeerSuspicion {
   }
 
   /** Helpers that let the time of a probe pass without a word, told once. */
-  takeSilentHelpers(nowMs: number): readonly string[] {
+  takeSilentProbers(nowMs: number): readonly string[] {
     const probe = this.#probe;
     if (probe === undefined || probe.over || nowMs < probe.untilMs) return [];
     probe.over = true;
@@ -227,16 +227,16 @@ export class PeerSuspicion {
   look(nowMs: number, context: LookContext): SuspicionStep {
     if (this.#state === 'failed') return nothing;
     const { suspectPhi, failedPhi, suspicionMs, acceptablePauseMs } = this.#options;
-    const { patience } = context;
+    const { retryBudget } = context;
     const broken = this.#bothBroken;
     const silentMs = this.#phi.silentMs(nowMs);
     // The usual case, at little cost: phi is below 0.31 then.
     if (this.#state === 'up' && !broken && silentMs < acceptablePauseMs) return nothing;
     const tooLong = silentMs >= pausesMax * acceptablePauseMs;
-    const phi = this.phi(nowMs, patience);
+    const phi = this.phi(nowMs, retryBudget);
     if (this.#state === 'up') {
       if (broken || tooLong || phi >= suspectPhi)
-        return this.#change('suspect', this.#silence(nowMs, patience), nowMs);
+        return this.#change('suspect', this.#silence(nowMs, retryBudget), nowMs);
       return nothing;
     }
     if (!broken && !tooLong && phi < failedPhi) {
@@ -249,10 +249,10 @@ export class PeerSuspicion {
     const probe = this.#probe;
     if (probe === undefined) return this.#startProbe(nowMs, context);
     if (probe.reachedBy === undefined) {
-      return nowMs >= probe.untilMs ? this.#fail(nowMs, patience) : nothing;
+      return nowMs >= probe.untilMs ? this.#fail(nowMs, retryBudget) : nothing;
     }
-    if (nowMs - this.#accusedMs >= suspicionMs) return this.#fail(nowMs, patience);
-    this.#reason = `${this.#silence(nowMs, patience)}, but ${probe.reachedBy} reaches it`;
+    if (nowMs - this.#accusedMs >= suspicionMs) return this.#fail(nowMs, retryBudget);
+    this.#reason = `${this.#silence(nowMs, retryBudget)}, but ${probe.reachedBy} reaches it`;
     return nowMs >= probe.untilMs ? this.#startProbe(nowMs, context) : nothing;
   }
 
@@ -260,18 +260,18 @@ export class PeerSuspicion {
     return this.#broken.data && this.#broken.control;
   }
 
-  #startProbe(nowMs: number, { helpers, patience }: LookContext): SuspicionStep {
-    const through = helpers();
-    const untilMs = nowMs + this.#options.probeTimeoutMs * patience;
+  #startProbe(nowMs: number, { probers, retryBudget }: LookContext): SuspicionStep {
+    const through = probers();
+    const untilMs = nowMs + this.#options.probeTimeoutMs * retryBudget;
     const silent = new Set(through);
     this.#probe = { untilMs, through, silent, reachedBy: undefined, over: false };
     // Without helpers the time passes all the same: a broken connection may be mended in it.
     return through.length === 0 ? nothing : { kind: 'probe', through };
   }
 
-  #fail(nowMs: number, patience: number): SuspicionStep {
+  #fail(nowMs: number, retryBudget: number): SuspicionStep {
     const { through, reachedBy } = this.#probe as Probe;
-    const silence = this.#silence(nowMs, patience);
+    const silence = this.#silence(nowMs, retryBudget);
     const others =
       reachedBy !== undefined
         ? `${reachedBy} reaches it, but this node has not for too long`
@@ -282,13 +282,13 @@ export class PeerSuspicion {
             : `neither ${through.slice(0, -1).join(', ')} nor ${through.at(-1)} reaches it`;
     this.#probe = undefined;
     this.#accusedMs = undefined;
-    this.#answersInRow = 0;
+    this.#responsesInRow = 0;
     return this.#change('failed', `${silence}, and ${others}`, nowMs);
   }
 
-  #silence(nowMs: number, patience: number): string {
+  #silence(nowMs: number, retryBudget: number): string {
     if (this.#bothBroken) return `both channels are broken (${this.#brokenBecause})`;
-    const phi = this.phi(nowMs, patience).toFixed(1);
+    const phi = this.phi(nowMs, retryBudget).toFixed(1);
     return `no heartbeat answered for ${Math.round(this.#phi.silentMs(nowMs))} ms (phi ${phi})`;
   }
 

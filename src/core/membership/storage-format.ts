@@ -21,7 +21,7 @@ export const firstFormat = 1;
  * The newest format that a cluster takes by itself once all members read it. Format 2 comes with the first change of members or buckets:
  * a cluster that never changes stays open to earlier releases.
  */
-export const newestAgreedFormat = 1;
+export const newestLinearizableFormat = 1;
 
 /** What a process tells of its store's format by gossip. `generation`: of the process. `written`: the newest that it may write. */
 export function formatNews(format: number, generation: number, written: number = firstFormat): string {

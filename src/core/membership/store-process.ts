@@ -14,7 +14,7 @@ export interface StoreProcess {
 }
 
 /** A store that greets: its process, and whose data it holds besides its own. */
-export interface GreetingStore extends StoreProcess {
+export interface HandshakeStore extends StoreProcess {
   /** 0: it always had its id. */
   readonly formerReplicaId: number;
   readonly formerMark: number;
@@ -38,8 +38,8 @@ export function isSameProcess(one: StoreProcess, other: StoreProcess): boolean {
  * one that had no mark yet, the wall clock at the start decides.
  */
 export function startedBefore(
-  one: Omit<GreetingStore, 'formerMark'>,
-  other: Omit<GreetingStore, 'formerMark'>,
+  one: Omit<HandshakeStore, 'formerMark'>,
+  other: Omit<HandshakeStore, 'formerMark'>,
 ): boolean {
   if (one.replicaId === other.replicaId && (one.openedAtMark > 0 || other.openedAtMark > 0))
     return one.openedAtMark < other.openedAtMark;

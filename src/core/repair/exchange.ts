@@ -22,7 +22,7 @@ export interface TreeShape {
 }
 
 /** What to do next. */
-export type ComparisonStep =
+export type ExchangeStep =
   /** Get the hashes of these parents' children from both sides, and tell them. Level 0 and 1 have no parents. */
   | { readonly kind: 'ask'; readonly level: TreeLevel; readonly parents: readonly number[] }
   /** The keys under these leaves differ. `partition`: its place among the partitions that both share. */
@@ -32,14 +32,14 @@ export type ComparisonStep =
 /** Parents of one question at most, so that its answer has at most 32 KiB with groups of 64 and 64 leaves. */
 export const parentsMax = 64;
 
-type Ask = Extract<ComparisonStep, { kind: 'ask' }>;
+type Ask = Extract<ExchangeStep, { kind: 'ask' }>;
 
 /** A walk. Call `next`; after each `ask`, call `told` once. */
-export class Comparison {
+export class Exchange {
   readonly #shape: TreeShape;
   /** Nodes known to differ whose children are not asked for yet, ascending, by level. */
   readonly #differing: { groups: number[]; partitions: number[] } = { groups: [], partitions: [] };
-  readonly #found: Extract<ComparisonStep, { kind: 'differ' }>[] = [];
+  readonly #found: Extract<ExchangeStep, { kind: 'differ' }>[] = [];
   #asked: Ask | undefined;
   #begun: 'no' | 'root' | 'groups' | 'descending' = 'no';
   #settled = 0;
@@ -56,7 +56,7 @@ export class Comparison {
   }
 
   /** The next step. Call it again after `told`, or after a `differ` was taken note of. */
-  next(): ComparisonStep {
+  next(): ExchangeStep {
     assert(this.#asked === undefined, 'a question is answered before the next one');
     const found = this.#found.shift();
     if (found !== undefined) return found;
@@ -93,9 +93,9 @@ export class Comparison {
     return true;
   }
 
-  #ask(question: Ask): Ask {
-    this.#asked = question;
-    return question;
+  #ask(query: Ask): Ask {
+    this.#asked = query;
+    return query;
   }
 
   /** The children of each parent: groups and partitions by their place, leaves by theirs in the partition. */

@@ -32,7 +32,7 @@ export type TreeLevel = 0 | 1 | 2 | 3;
 export type TreeHash = Token;
 
 /** What stands for the digest of a record that fails its checksum: no two replicas with damage alike must seem equal to an intact one. */
-export const damagedDigest: TreeHash = { high: 0x64616d61, low: 0x67656421 };
+export const corruptDigest: TreeHash = { high: 0x64616d61, low: 0x67656421 };
 
 /** Which of its partition's leaves a key belongs to: the six bits of its token below those that name the partition. */
 export function leafOf(token: Token, partitionCount: number): number {

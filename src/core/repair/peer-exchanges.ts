@@ -14,10 +14,10 @@
  * every greeting, and what does not hold any more is forgotten, but for what is relied on: there the fence refuses the greeting.
  */
 
-import { type GreetingStore, isSameProcess, type StoreProcess } from '../membership/store-process.ts';
+import { type HandshakeStore, isSameProcess, type StoreProcess } from '../membership/store-process.ts';
 
 /** A comparison that ended well. */
-export interface EndedComparison {
+export interface EndedExchange {
   /** Before the first hash was read; nothing that counts was still on its way to the disk then. */
   readonly startedAtMs: number;
   readonly endedAtMs: number;
@@ -28,67 +28,67 @@ export interface EndedComparison {
 }
 
 /** A comparison that ripens. */
-export interface RipeningComparison extends EndedComparison {
+export interface MaturingExchange extends EndedExchange {
   /** The mark of this node's own store half a grace after the end, and when it was noted: hints kept before it are refused. 0: not yet. */
   readonly ownMark: number;
   readonly ownMarkAtMs: number;
 }
 
 /** A comparison that collection relies on. */
-export interface ReliedComparison extends RipeningComparison {
+export interface ReliedExchange extends MaturingExchange {
   readonly reliedAtMs: number;
 }
 
 /** What is kept of the comparisons with one peer, for one replication. Stored as it is. */
-export interface PeerComparisons {
+export interface PeerExchanges {
   /** Oldest first. */
-  readonly ripening: readonly RipeningComparison[];
+  readonly maturing: readonly MaturingExchange[];
   /** Oldest first; the last is what is collectable by, the last that is settled what is deletable by. */
-  readonly relied: readonly ReliedComparison[];
+  readonly relied: readonly ReliedExchange[];
 }
 
-export const noComparisons: PeerComparisons = { ripening: [], relied: [] };
+export const noExchanges: PeerExchanges = { maturing: [], relied: [] };
 
 /** Kept comparisons are so far apart, as a part of the grace. */
 const spacingPart = 1 / 16;
 /** Relied on for so long, as a part of the grace, before anything is deleted. */
 const settlePart = 1 / 8;
 /** Bound on either list: more than fit into grace and a half at that distance. */
-export const comparisonsKeptMax = 64;
+export const exchangesKeptMax = 64;
 
 /** With a comparison that has just ended. The same object: it was too close to the one before, and adds nothing. */
-export function withEnded(kept: PeerComparisons, ended: EndedComparison, graceMs: number): PeerComparisons {
-  const last = kept.ripening.at(-1) ?? kept.relied.at(-1);
+export function withEnded(kept: PeerExchanges, ended: EndedExchange, graceMs: number): PeerExchanges {
+  const last = kept.maturing.at(-1) ?? kept.relied.at(-1);
   if (last !== undefined && ended.startedAtMs - last.startedAtMs < graceMs * spacingPart) return kept;
-  if (kept.ripening.length >= comparisonsKeptMax) return kept;
-  const ripening = { ...ended, ownMark: 0, ownMarkAtMs: 0 };
-  return { ripening: [...kept.ripening, ripening], relied: kept.relied };
+  if (kept.maturing.length >= exchangesKeptMax) return kept;
+  const maturing = { ...ended, ownMark: 0, ownMarkAtMs: 0 };
+  return { maturing: [...kept.maturing, maturing], relied: kept.relied };
 }
 
 /** Notes this store's mark at comparisons that are half ripe. The same object: there were none. */
 export function withOwnMark(
-  kept: PeerComparisons,
+  kept: PeerExchanges,
   ownMark: number,
   nowMs: number,
   graceMs: number,
-): PeerComparisons {
-  const isDue = (each: RipeningComparison): boolean =>
+): PeerExchanges {
+  const isDue = (each: MaturingExchange): boolean =>
     each.ownMark === 0 && nowMs >= each.endedAtMs + graceMs / 2;
-  if (ownMark === 0 || !kept.ripening.some(isDue)) return kept;
-  const ripening = kept.ripening.map((each) =>
+  if (ownMark === 0 || !kept.maturing.some(isDue)) return kept;
+  const maturing = kept.maturing.map((each) =>
     isDue(each) ? { ...each, ownMark, ownMarkAtMs: nowMs } : each,
   );
-  return { ripening, relied: kept.relied };
+  return { maturing, relied: kept.relied };
 }
 
 /** The newest comparison that is ripe, or `undefined`. */
-export function ripeComparison(
-  kept: PeerComparisons,
+export function matureExchange(
+  kept: PeerExchanges,
   nowMs: number,
   graceMs: number,
-): RipeningComparison | undefined {
+): MaturingExchange | undefined {
   // Half a grace since the mark was noted, too: where it was noted late, hints of the time in between are honest.
-  return kept.ripening.findLast(
+  return kept.maturing.findLast(
     (each) =>
       each.ownMark > 0 && nowMs >= each.endedAtMs + graceMs && nowMs >= each.ownMarkAtMs + graceMs / 2,
   );
@@ -96,39 +96,39 @@ export function ripeComparison(
 
 /** Relies on a ripe comparison, whose fence must be durable by then. */
 export function relyOn(
-  kept: PeerComparisons,
-  ripe: RipeningComparison,
+  kept: PeerExchanges,
+  mature: MaturingExchange,
   nowMs: number,
   graceMs: number,
-): PeerComparisons {
+): PeerExchanges {
   const settled = kept.relied.findLastIndex((each) => isSettledBy(each, nowMs, graceMs));
   return {
-    ripening: kept.ripening.filter((each) => each.startedAtMs > ripe.startedAtMs),
+    maturing: kept.maturing.filter((each) => each.startedAtMs > mature.startedAtMs),
     // Before the newest that is settled there is nothing left to know.
-    relied: [...kept.relied.slice(Math.max(0, settled)), { ...ripe, reliedAtMs: nowMs }].slice(
-      -comparisonsKeptMax,
+    relied: [...kept.relied.slice(Math.max(0, settled)), { ...mature, reliedAtMs: nowMs }].slice(
+      -exchangesKeptMax,
     ),
   };
 }
 
 /** Everything that arrived before it is collectable as far as this peer is concerned. */
-export function collectableBefore(kept: PeerComparisons): number | undefined {
+export function collectableBefore(kept: PeerExchanges): number | undefined {
   return kept.relied.at(-1)?.startedAtMs;
 }
 
 /** The newest relied on comparison that has settled: what arrived before it began may be deleted. */
-export function settledComparison(
-  kept: PeerComparisons,
+export function settledExchange(
+  kept: PeerExchanges,
   nowMs: number,
   graceMs: number,
-): ReliedComparison | undefined {
+): ReliedExchange | undefined {
   return kept.relied.findLast((each) => isSettledBy(each, nowMs, graceMs));
 }
 
 /** Whether the store that greets holds all that it held when a comparison with it ended. */
 export function stillHolds(
-  ended: Pick<EndedComparison, 'process' | 'peerMark'>,
-  store: GreetingStore,
+  ended: Pick<EndedExchange, 'process' | 'peerMark'>,
+  store: HandshakeStore,
 ): boolean {
   const { process, peerMark } = ended;
   if (isSameProcess(process, store)) return true;
@@ -137,11 +137,11 @@ export function stillHolds(
 }
 
 /** What is left of the comparisons once the peer greets with `store`. The same object: all. */
-export function stillValid(kept: PeerComparisons, store: GreetingStore): PeerComparisons {
-  const ripening = kept.ripening.filter((each) => stillHolds(each, store));
-  return ripening.length === kept.ripening.length ? kept : { ripening, relied: kept.relied };
+export function stillValid(kept: PeerExchanges, store: HandshakeStore): PeerExchanges {
+  const maturing = kept.maturing.filter((each) => stillHolds(each, store));
+  return maturing.length === kept.maturing.length ? kept : { maturing, relied: kept.relied };
 }
 
-function isSettledBy(each: ReliedComparison, nowMs: number, graceMs: number): boolean {
+function isSettledBy(each: ReliedExchange, nowMs: number, graceMs: number): boolean {
   return nowMs >= each.reliedAtMs + graceMs * settlePart;
 }

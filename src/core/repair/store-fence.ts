@@ -7,7 +7,7 @@
  */
 
 import type { NodeId } from '../identity.ts';
-import { type GreetingStore, isSameProcess, type StoreProcess } from '../membership/store-process.ts';
+import { type HandshakeStore, isSameProcess, type StoreProcess } from '../membership/store-process.ts';
 
 /** What a store must at least hold. */
 export interface Fence {
@@ -49,7 +49,7 @@ export function newestOpenFence(fences: Iterable<Fence | undefined>): Fence | un
  * its mark is the smaller. A store without a mark is new, and empty.
  */
 export function isOutdated(
-  store: GreetingStore,
+  store: HandshakeStore,
   fenceOf: (replicaId: number) => Fence | undefined,
   ofNode: Fence | undefined,
 ): boolean {

@@ -97,13 +97,13 @@ test.each<[string, Partial<TombstoneTimes>, Partial<typeof rules>, Partial<typeo
   ['it has not been here for the grace', {}, { nowMs: 1_099 }, {}],
   ['the clock says that it has expired, and the running time does not', {}, {}, { ttlMicros: 1 }],
 ])('not collectable: %s', (_name, times, rule, death) => {
-  const judged = [
+  const checked = [
     { ...deletion, ...death },
     { ...all, ...times },
     { ...rules, ...rule },
   ] as const;
-  expect(isCollectable(...judged)).toBe(false);
-  expect(isDeletable(...judged)).toBe(false);
+  expect(isCollectable(...checked)).toBe(false);
+  expect(isDeletable(...checked)).toBe(false);
 });
 
 test('collectable and not yet deletable; aged and not yet confirmed', () => {

@@ -153,7 +153,7 @@ export function outlivesCollected(
   { clock, versions, state }: VersionedRecord,
   diedMicros: number,
   conflictPolicy: Bucket['conflictPolicy'],
-  isNeverCollected: (maker: Actor) => boolean,
+  isNeverCollected: (coordinatingReplica: Actor) => boolean,
 ): boolean {
   const areNewer = versions.every(
     ({ writtenAt, dot }) =>

@@ -3,13 +3,13 @@
 import { isLive, type VersionedRecord } from '../causality/record.ts';
 import { decodeRecord } from '../causality/record-codec.ts';
 import { isLiveState } from '../crdt/typed-state.ts';
-import { isAgreedRecord } from '../linearizable/linearizable-record-codec.ts';
+import { isLinearizableRecord } from '../linearizable/linearizable-record-codec.ts';
 import { decodeShownRecord } from '../linearizable/shown-record.ts';
 import { deathOfEncoded } from '../repair/tombstone.ts';
 
 /** Whether a reader finds a value in the record now. The bytes must have passed a checksum. Throws MalformedError. */
 export function isLiveRecord(bytes: Uint8Array, nowMicros: number): boolean {
-  if (isAgreedRecord(bytes)) return hasLiveValue(decodeShownRecord(bytes), nowMicros);
+  if (isLinearizableRecord(bytes)) return hasLiveValue(decodeShownRecord(bytes), nowMicros);
   const death = deathOfEncoded(bytes);
   if (death === undefined) return true;
   // The clock may be behind that of the node which made a deletion, so its time does not count.

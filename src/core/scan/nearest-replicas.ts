@@ -1,11 +1,11 @@
 /** Which homes of a partition a scan asks: as few as its level needs, the nearest ones. */
 
-import { type AnswerGroup, countIn, lackingGroup } from '../coordinator/consistency-level.ts';
+import { type ResponseGroup, countIn, lackingGroup } from '../coordinator/consistency-level.ts';
 import type { NodeId } from '../identity.ts';
 
 /** `nearest`: the homes that can be asked, the nearest first. `undefined`: they are too few. */
-export function nearestHomes(
-  groups: readonly AnswerGroup[],
+export function nearestReplicas(
+  groups: readonly ResponseGroup[],
   nearest: readonly NodeId[],
 ): readonly NodeId[] | undefined {
   const chosen: NodeId[] = [];
@@ -13,7 +13,7 @@ export function nearestHomes(
   for (const node of nearest) {
     if (lackingGroup(groups, isChosen) === undefined) return chosen;
     const isNeeded = groups.some(
-      (group) => group.nodes.includes(node) && countIn(group, isChosen) < group.answers,
+      (group) => group.nodes.includes(node) && countIn(group, isChosen) < group.responses,
     );
     if (isNeeded) chosen.push(node);
   }

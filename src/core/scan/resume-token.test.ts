@@ -56,9 +56,9 @@ test('a token is refused by another request, another cluster, and when it is dam
   expect(problemOf(new Uint8Array(2_049))).toContain('2,049 bytes');
   fc.assert(
     fc.property(fc.nat(token.length - 1), fc.integer({ min: 1, max: 255 }), (at, change) => {
-      const damaged = token.slice();
-      damaged[at] = (damaged[at] as number) ^ change;
-      expect(problemOf(damaged)).toContain('is damaged');
+      const corrupt = token.slice();
+      corrupt[at] = (corrupt[at] as number) ^ change;
+      expect(problemOf(corrupt)).toContain('is damaged');
     }),
   );
   for (let length = 0; length < token.length; length++)

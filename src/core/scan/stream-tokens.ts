@@ -69,19 +69,19 @@ export class StreamTokens<Place> {
   /** Throws OperationError, which names the request's `field`. */
   decode(token: Uint8Array, scope: Uint8Array, field: string): Place {
     const { format, bytesMax, read, otherwise } = this.#form;
-    const refuse = (problem: string): Error =>
+    const reject = (problem: string): Error =>
       invalid(field, `${problem}. Begin again without a token`, 'resume-invalid');
     if (token.length > bytesMax)
-      throw refuse(`has ${grouped(token.length)} bytes; the limit is ${grouped(bytesMax)} bytes`);
+      throw reject(`has ${grouped(token.length)} bytes; the limit is ${grouped(bytesMax)} bytes`);
     const end = token.length - crcLength;
     if (end < 1 + scopeLength || new ByteReader(token, end).u32() !== this.#crc32(token.subarray(0, end)))
-      throw refuse('is damaged');
+      throw reject('is damaged');
     const reader = new ByteReader(token, 0, end);
     const isKnown = reader.u8() === format;
     if (!equalBytes(reader.view(scopeLength), scope))
-      throw refuse('belongs to a request for something else, or to another cluster');
+      throw reject('belongs to a request for something else, or to another cluster');
     if (!isKnown) {
-      if (otherwise === undefined) throw refuse('comes from another release');
+      if (otherwise === undefined) throw reject('comes from another release');
       return otherwise;
     }
     try {
@@ -90,6 +90,6 @@ export class StreamTokens<Place> {
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
     }
-    throw refuse('is damaged');
+    throw reject('is damaged');
   }
 }

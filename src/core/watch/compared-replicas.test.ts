@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import { nodeId } from '../identity.ts';
-import { ComparedHomes } from './compared-replicas.ts';
+import { ComparedReplicas } from './compared-replicas.ts';
 
 const [a, b] = [nodeId('a'), nodeId('b')];
 
 test('a reader knows what the other homes held once it has read as far as the log stood after the comparison', () => {
-  const compared = new ComparedHomes();
+  const compared = new ComparedReplicas();
   compared.add({ node: a, begunAtMicros: 1_000, heldTo: 10, endedAt: 20, place: undefined });
   expect(compared.knownUntil([a, b], 100)).toBeUndefined();
   compared.add({ node: b, begunAtMicros: 2_000, heldTo: undefined, endedAt: 30, place: undefined });
@@ -16,7 +16,7 @@ test('a reader knows what the other homes held once it has read as far as the lo
 });
 
 test('a watch could go on at the place that the other home had told before', () => {
-  const compared = new ComparedHomes();
+  const compared = new ComparedReplicas();
   const ended = { node: a, begunAtMicros: 1_000, heldTo: undefined };
   compared.add({ ...ended, endedAt: 20, place: { log: 7, position: 3 } });
   compared.add({ ...ended, endedAt: 30, place: { log: 7, position: 9 } });
@@ -26,7 +26,7 @@ test('a watch could go on at the place that the other home had told before', () 
 });
 
 test('another home holds what was on the disk before the comparison began, and no more', () => {
-  const compared = new ComparedHomes();
+  const compared = new ComparedReplicas();
   compared.add({ node: a, begunAtMicros: 1_000, heldTo: 10, endedAt: 20, place: undefined });
   compared.add({ node: b, begunAtMicros: 1_000, heldTo: undefined, endedAt: 20, place: undefined });
   expect([10, 11].map((position) => compared.holds(a, position))).toEqual([true, false]);

@@ -11,7 +11,7 @@ import type { NodeId } from '../identity.ts';
 import type { LogPlace } from './resume-point.ts';
 
 /** A comparison that ended well, under one cluster map. Positions are of this node's log. */
-export interface ComparedHome {
+export interface ComparedReplica {
   readonly node: NodeId;
   /** The wall clock before the first question. `undefined`: this node has not received all that the other one held. */
   readonly begunAtMicros: number | undefined;
@@ -26,11 +26,11 @@ export interface ComparedHome {
 /** Comparisons that are remembered of each node, for readers that are behind. */
 const keptMax = 8;
 
-export class ComparedHomes {
+export class ComparedReplicas {
   /** By node, the oldest first. */
-  readonly #ended = new Map<NodeId, ComparedHome[]>();
+  readonly #ended = new Map<NodeId, ComparedReplica[]>();
 
-  add(ended: ComparedHome): void {
+  add(ended: ComparedReplica): void {
     const kept = this.#ended.get(ended.node) ?? [];
     kept.push(ended);
     if (kept.length > keptMax) kept.shift();

@@ -2,32 +2,32 @@ import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type NodeId, nodeId, type PartitionId, partitionId } from '../identity.ts';
-import { chooseHomes, planOf, planSum } from './followed-replicas.ts';
+import { chooseReplicas, planOf, planSum } from './followed-replicas.ts';
 
 const nodes = ['a', 'b', 'c', 'd', 'e', 'f'].map(nodeId);
 const self = nodeId('c');
-const homes = fc.array(fc.shuffledSubarray(nodes, { minLength: 3, maxLength: 3 }), {
+const replicas = fc.array(fc.shuffledSubarray(nodes, { minLength: 3, maxLength: 3 }), {
   minLength: 1,
   maxLength: 30,
 });
 
 test('every partition is followed at a home that is up, and at this node where it is one', () => {
   fc.assert(
-    fc.property(homes, fc.subarray(nodes), (table, down) => {
+    fc.property(replicas, fc.subarray(nodes), (table, down) => {
       const partitions = table.map((_, at) => partitionId(at));
-      const homesOf = (partition: PartitionId): readonly NodeId[] => table[partition] as readonly NodeId[];
+      const replicasOf = (partition: PartitionId): readonly NodeId[] => table[partition] as readonly NodeId[];
       const isUp = (node: NodeId): boolean => !down.includes(node);
-      const list = chooseHomes(partitions, homesOf, self, isUp);
+      const list = chooseReplicas(partitions, replicasOf, self, isUp);
       if (list === undefined) {
         expect(table.some((each) => !each.some(isUp))).toBe(true);
         return;
       }
-      const plan = planOf(list, partitions, homesOf) as Uint16Array;
+      const plan = planOf(list, partitions, replicasOf) as Uint16Array;
       for (const partition of partitions) {
         const followed = list[plan[partition] as number] as NodeId;
-        expect(homesOf(partition)).toContain(followed);
+        expect(replicasOf(partition)).toContain(followed);
         expect(isUp(followed)).toBe(true);
-        if (isUp(self) && homesOf(partition).includes(self)) expect(followed).toBe(self);
+        if (isUp(self) && replicasOf(partition).includes(self)) expect(followed).toBe(self);
       }
       expect(new Set(list).size).toBe(list.length);
     }),

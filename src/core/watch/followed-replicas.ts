@@ -7,26 +7,26 @@
 import type { Crc32 } from '../binary.ts';
 import type { NodeId, PartitionId } from '../identity.ts';
 
-export type HomesOf = (partition: PartitionId) => readonly NodeId[];
+export type ReplicasOf = (partition: PartitionId) => readonly NodeId[];
 
 /**
  * The shortest list that can be had by taking for each partition a node that is in the list already, and else the first of its homes that is up.
  * `self`, which costs no way over the network, comes first where it is a home. `undefined`: of some partition no home is up.
  */
-export function chooseHomes(
+export function chooseReplicas(
   partitions: readonly PartitionId[],
-  homesOf: HomesOf,
+  replicasOf: ReplicasOf,
   self: NodeId,
   isUp: (node: NodeId) => boolean,
 ): readonly NodeId[] | undefined {
   const chosen: NodeId[] = [];
-  if (isUp(self) && partitions.some((partition) => homesOf(partition).includes(self))) chosen.push(self);
+  if (isUp(self) && partitions.some((partition) => replicasOf(partition).includes(self))) chosen.push(self);
   for (const partition of partitions) {
-    const homes = homesOf(partition);
-    if (homes.some((node) => chosen.includes(node))) continue;
-    const home = homes.find(isUp);
-    if (home === undefined) return undefined;
-    chosen.push(home);
+    const replicas = replicasOf(partition);
+    if (replicas.some((node) => chosen.includes(node))) continue;
+    const replica = replicas.find(isUp);
+    if (replica === undefined) return undefined;
+    chosen.push(replica);
   }
   return chosen;
 }
@@ -35,12 +35,12 @@ export function chooseHomes(
 export function planOf(
   list: readonly NodeId[],
   partitions: readonly PartitionId[],
-  homesOf: HomesOf,
+  replicasOf: ReplicasOf,
 ): Uint16Array | undefined {
   const plan = new Uint16Array(partitions.length);
   for (const [at, partition] of partitions.entries()) {
-    const homes = homesOf(partition);
-    const place = list.findIndex((node) => homes.includes(node));
+    const replicas = replicasOf(partition);
+    const place = list.findIndex((node) => replicas.includes(node));
     if (place < 0) return undefined;
     plan[at] = place;
   }

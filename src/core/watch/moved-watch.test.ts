@@ -11,7 +11,7 @@ const table = [
 ] as const;
 const watched = {
   partitions: [partitionId(0), partitionId(1)],
-  homesOf: (partition: PartitionId): readonly NodeId[] => table[partition] as readonly NodeId[],
+  replicasOf: (partition: PartitionId): readonly NodeId[] => table[partition] as readonly NodeId[],
   self: c,
 };
 const place = (node: NodeId, position: number, log = 1): LogPlace => ({ node, log, position });

@@ -10,20 +10,20 @@
  */
 
 import type { NodeId, PartitionId } from '../identity.ts';
-import { type HomesOf, planOf } from './followed-replicas.ts';
+import { type ReplicasOf, planOf } from './followed-replicas.ts';
 import { type FollowedPlace, isLater, type LogPlace, type ResumePoint } from './resume-point.ts';
 
 /** What a watch may follow: the homes of the partitions that are watched. */
-export interface WatchedHomes {
+export interface WatchedReplicas {
   readonly partitions: readonly PartitionId[];
-  readonly homesOf: HomesOf;
+  readonly replicasOf: ReplicasOf;
   readonly self: NodeId;
 }
 
 /** The homes to follow from now on, and where. The same object: nothing has to change. `undefined`: not without a gap. */
 export function moveWatch(
   point: ResumePoint,
-  { partitions, homesOf, self }: WatchedHomes,
+  { partitions, replicasOf, self }: WatchedReplicas,
   canGoOn: (place: LogPlace) => boolean,
 ): Pick<ResumePoint, 'places' | 'others' | 'ahead'> | undefined {
   const left = point.places.filter((place) => !canGoOn(place));
@@ -31,7 +31,7 @@ export function moveWatch(
   const plan = planOf(
     point.places.map(({ node }) => node),
     partitions,
-    homesOf,
+    replicasOf,
   );
   if (plan === undefined) return undefined;
   const others = new Map(point.others.map((place) => [place.node, place]));
@@ -41,10 +41,10 @@ export function moveWatch(
   for (const place of point.places) if (!left.includes(place)) next.set(place.node, place);
   for (const [at, partition] of partitions.entries()) {
     if (!left.includes(point.places[plan[at] as number] as FollowedPlace)) continue;
-    const homes = homesOf(partition);
+    const replicas = replicasOf(partition);
     // The first home of the list is followed, whatever others there are.
-    const taker = [...next.keys()].find((node) => homes.includes(node));
-    const candidates = homes
+    const taker = [...next.keys()].find((node) => replicas.includes(node));
+    const candidates = replicas
       .flatMap((node) => others.get(node) ?? [])
       .filter((place) => !isLeft(place) && canGoOn(place));
     const place = candidates.find(({ node }) => node === (taker ?? self)) ?? candidates[0];
@@ -90,9 +90,9 @@ export function placesOfOthers(
   sharing: ReadonlyMap<NodeId, readonly number[]>,
 ): readonly LogPlace[] {
   const places: LogPlace[] = [];
-  for (const [node, homes] of sharing) {
+  for (const [node, replicas] of sharing) {
     let earliest: LogPlace | undefined;
-    for (const at of homes) {
+    for (const at of replicas) {
       const place = followed[at]?.others.find((other) => other.node === node);
       if (place === undefined) {
         earliest = undefined;

@@ -65,9 +65,9 @@ test('a token is refused by another watch, and when it is damaged', () => {
   expect(problemOf(new Uint8Array(watchTokenForm.bytesMax + 1))).toContain('16,385 bytes');
   fc.assert(
     fc.property(fc.nat(token.length - 1), fc.integer({ min: 1, max: 255 }), (at, change) => {
-      const damaged = token.slice();
-      damaged[at] = (damaged[at] as number) ^ change;
-      expect(problemOf(damaged)).toContain('is damaged');
+      const corrupt = token.slice();
+      corrupt[at] = (corrupt[at] as number) ^ change;
+      expect(problemOf(corrupt)).toContain('is damaged');
     }),
   );
   for (let length = 0; length < token.length; length++)

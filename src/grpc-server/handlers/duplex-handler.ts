@@ -11,8 +11,8 @@ import { addressAt, rightsOf } from '../caller-access.ts';
 import { GrpcJsCall, requestReceived, streamOf } from '../transports/grpc-js-call.ts';
 import type { HandlerParts } from './handler-parts.ts';
 import type { ShownHeaders } from '../incoming-call.ts';
-import { answerSender, type MessageSender } from './message-sender.ts';
-import { decodeRequest, encodeAnswer, isFailure, type Method } from '../method.ts';
+import { responseSender, type MessageSender } from './message-sender.ts';
+import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { DuplexCall, DuplexListener } from '../service.ts';
 import { grpcStatusOf } from '../status.ts';
 
@@ -45,7 +45,7 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
     this.#handle = handle;
     this.#call = call;
     this.#incoming = new GrpcJsCall(call);
-    this.#sender = answerSender(parts, call, () => this.#listener?.drained());
+    this.#sender = responseSender(parts, call, () => this.#listener?.drained());
     this.method = method.name;
     this.arrivedMs = parts.clock.monotonicMs();
   }
@@ -78,9 +78,9 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
     const call = this.#call;
     if (call.cancelled) return;
     const { rules, failures } = this.#parts;
-    const refusal = rules.refusal(this.#method, this.#incoming, this.rights);
-    if (refusal !== undefined) {
-      call.emit('error', failures.refuse(this.#method, refusal, this.#incoming));
+    const rejection = rules.refusal(this.#method, this.#incoming, this.rights);
+    if (rejection !== undefined) {
+      call.emit('error', failures.refuse(this.#method, rejection, this.#incoming));
       return;
     }
     this.deadlineMs = rules.giveUpMs(this.#incoming, this.arrivedMs, true);
@@ -129,8 +129,8 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
     this.#call.resume();
   }
 
-  send(answer: unknown): boolean {
-    return this.#ended || this.#sender.send(encodeAnswer(this.#method, answer));
+  send(response: unknown): boolean {
+    return this.#ended || this.#sender.send(encodeResponse(this.#method, response));
   }
 
   end(): void {

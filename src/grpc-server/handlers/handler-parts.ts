@@ -6,7 +6,7 @@ import { CallFailures, type CallFailuresDependencies } from '../call-failures.ts
 import { CallQueue, type CallQueueOptions } from '../call-queue.ts';
 import { CallRules, type CallRulesOptions } from '../call-rules.ts';
 import type { CallerAccess } from '../caller-access.ts';
-import { UntakenAnswers } from './unread-responses.ts';
+import { UnreadResponses } from './unread-responses.ts';
 
 export interface HandlerParts {
   readonly clock: Clock;
@@ -14,7 +14,7 @@ export interface HandlerParts {
   readonly rules: CallRules;
   readonly admission: Admission;
   readonly failures: CallFailures;
-  readonly untaken: UntakenAnswers;
+  readonly untaken: UnreadResponses;
   readonly access: CallerAccess | undefined;
 }
 
@@ -37,7 +37,7 @@ export function handlerParts(
     rules: new CallRules(env, options),
     admission,
     failures: new CallFailures(dependencies, options),
-    untaken: new UntakenAnswers(dependencies, options),
+    untaken: new UnreadResponses(dependencies, options),
     access,
   };
 }

@@ -126,13 +126,13 @@ export class MessageSender {
 }
 
 /** Sends the answers of a call that grpc-js carries, and counts those that its client has not taken. */
-export function answerSender(
+export function responseSender(
   { clock, admission, untaken }: HandlerParts,
   call: MessageSink,
   drained: () => void,
 ): MessageSender {
   const stream = streamOf(call);
-  const answer: { sinceMs: number; readonly stream: CallStream } = { sinceMs: 0, stream };
+  const response: { sinceMs: number; readonly stream: CallStream } = { sinceMs: 0, stream };
   let held = 0;
   return new MessageSender(call, {
     hasEnded: () => stream.writableEnded,
@@ -140,15 +140,15 @@ export function answerSender(
     hold: (bytes) => {
       admission.hold(bytes);
       if (held === 0) {
-        answer.sinceMs = clock.monotonicMs();
-        untaken.add(answer);
+        response.sinceMs = clock.monotonicMs();
+        untaken.add(response);
       }
       held += bytes;
     },
     release: (bytes) => {
       held -= bytes;
-      if (held === 0) untaken.delete(answer);
-      else answer.sinceMs = clock.monotonicMs();
+      if (held === 0) untaken.delete(response);
+      else response.sinceMs = clock.monotonicMs();
       admission.release(bytes);
     },
   });

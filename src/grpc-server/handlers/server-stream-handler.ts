@@ -7,18 +7,18 @@ import type { Caller } from '../../core/tls/caller.ts';
 import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import type { LongStream } from '../call-rules.ts';
-import { addressAt, refusalOf, rightsOf } from '../caller-access.ts';
+import { addressAt, rejectionOf, rightsOf } from '../caller-access.ts';
 import { GrpcJsCall, requestReceived } from '../transports/grpc-js-call.ts';
 import type { HandlerParts } from './handler-parts.ts';
 import type { ShownHeaders } from '../incoming-call.ts';
-import { answerSender, type MessageSender } from './message-sender.ts';
-import { decodeRequest, encodeAnswer, isFailure, type Method } from '../method.ts';
+import { responseSender, type MessageSender } from './message-sender.ts';
+import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { StreamingCall } from '../service.ts';
 
 /** Bytes of the answers of one batch that are held or being made. */
 const streamBytesMax = 4 * 1024 * 1024;
 
-export class AnswerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, QueuedCall {
+export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, QueuedCall {
   readonly method: string;
   readonly arrivedMs: number;
   readonly requestBytes: number;
@@ -50,7 +50,7 @@ export class AnswerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     this.#handle = handle;
     this.#call = call;
     this.#incoming = new GrpcJsCall(call);
-    this.#sender = answerSender(parts, call, () => this.#makeRoom());
+    this.#sender = responseSender(parts, call, () => this.#makeRoom());
     this.method = method.name;
     this.arrivedMs = parts.clock.monotonicMs();
     this.requestBytes = call.request.length;
@@ -86,14 +86,14 @@ export class AnswerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     this.#resume();
   }
 
-  send(answer: A): Promise<void> | undefined {
+  send(response: A): Promise<void> | undefined {
     if (this.#stopped) return undefined;
-    const refusal = this.#permitted?.();
-    if (refusal !== undefined) {
-      this.#stop(refusal);
+    const rejection = this.#permitted?.();
+    if (rejection !== undefined) {
+      this.#stop(rejection);
       return undefined;
     }
-    const encoded = encodeAnswer(this.#method, answer);
+    const encoded = encodeResponse(this.#method, response);
     const { writes, watches, alwaysOn } = this.#method;
     if (!writes && !watches && !alwaysOn) this.#parts.admission.answered(encoded.length);
     if (this.#sender.send(encoded)) return undefined;
@@ -105,7 +105,7 @@ export class AnswerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
 
   hasRoomFor(pending: number): boolean {
     const { admission } = this.#parts;
-    const bytes = (pending + 1) * admission.expectedAnswerBytes;
+    const bytes = (pending + 1) * admission.expectedResponseBytes;
     return this.#sender.heldBytes + bytes <= streamBytesMax && admission.hasRoomFor(bytes);
   }
 
@@ -133,10 +133,10 @@ export class AnswerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     return rightsOf(this.#parts.access, this.#incoming);
   }
 
-  refuseLate(): void {
+  rejectLate(): void {
     const call = this.#call;
     if (call.cancelled) return;
-    call.emit('error', this.#parts.failures.refuseLate(this.#method, this.#incoming, call.request));
+    call.emit('error', this.#parts.failures.rejectLate(this.#method, this.#incoming, call.request));
   }
 
   begin(): void {
@@ -145,9 +145,9 @@ export class AnswerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     const { admission, rules, failures } = this.#parts;
     const method = this.#method;
     const { rights } = this;
-    const refusal = rules.refusal(method, this.#incoming, rights);
-    if (refusal !== undefined) {
-      call.emit('error', failures.refuse(method, refusal, this.#incoming, call.request));
+    const rejection = rules.refusal(method, this.#incoming, rights);
+    if (rejection !== undefined) {
+      call.emit('error', failures.refuse(method, rejection, this.#incoming, call.request));
       return;
     }
     const bytes = this.requestBytes;
@@ -169,7 +169,7 @@ export class AnswerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     this.isRetry = this.#incoming.isRetry();
     const request = decodeRequest<Q>(method, call.request);
     const reported = method.watches ? new Set<string>() : undefined;
-    const permitted = (): Failure | undefined => refusalOf(method.permission, request, rights, reported);
+    const permitted = (): Failure | undefined => rejectionOf(method.permission, request, rights, reported);
     const problem = isFailure(request) ? request : permitted();
     if (problem !== undefined) {
       leave();

@@ -11,14 +11,14 @@ import { RepeatedFields } from '../../http2/hpack-encoder.ts';
 import type { RequestHead } from '../../http2/request-head.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { Http2Stream, Session, StreamReceiver } from '../../http2/stream.ts';
-import { answerFields, failureBlock } from '../failure-block.ts';
+import { responseFields, failureBlock } from '../failure-block.ts';
 import { framed, isPlainType, ownHeaders, prefixBytes, timeoutMsOf } from '../grpc-protocol.ts';
 import {
   type CallRoutes,
   type CallStream,
   type IncomingUnaryCall,
   previousAttemptsHeader,
-  type RefuseUnread,
+  type RejectUnread,
   type ShownHeaders,
   type TakeUnaryCall,
 } from '../incoming-call.ts';
@@ -46,7 +46,7 @@ export function unaryCalls(
 interface UnaryPlan {
   readonly path: string;
   readonly take: TakeUnaryCall;
-  readonly refuseUnread: RefuseUnread;
+  readonly rejectUnread: RejectUnread;
   readonly timeoutMs: number;
   readonly headerBytes: number;
   readonly isRetry: boolean;
@@ -56,7 +56,7 @@ interface UnaryPlan {
 /** How to serve a request as a plain call. `undefined`: it is not one. */
 function unaryPlan(
   { method, path, fields }: RequestHead,
-  { unary, refuseUnread }: CallRoutes,
+  { unary, rejectUnread }: CallRoutes,
 ): UnaryPlan | undefined {
   const take = unary.get(path);
   if (take === undefined || method !== 'POST') return undefined;
@@ -93,12 +93,12 @@ function unaryPlan(
     }
   }
   const shown = { authorization };
-  return isGrpc ? { path, take, refuseUnread, timeoutMs, headerBytes, isRetry, shown } : undefined;
+  return isGrpc ? { path, take, rejectUnread, timeoutMs, headerBytes, isRetry, shown } : undefined;
 }
 
 const noBytes: Buffer = Buffer.alloc(0);
 
-const answerHeading = new RepeatedFields(answerFields);
+const responseHeading = new RepeatedFields(responseFields);
 const okTrailers = new RepeatedFields([
   ['grpc-status', '0'],
   ['grpc-message', 'OK'],
@@ -120,7 +120,7 @@ class UnaryCall implements IncomingUnaryCall, StreamReceiver, CallStream {
   /** The part of the request that has arrived, in the first `#receivedBytes`. Most requests arrive at once. */
   #received: Buffer = noBytes;
   #receivedBytes = 0;
-  #answered = false;
+  #responded = false;
   #over = false;
   #onOver: (() => void) | undefined;
 
@@ -135,7 +135,7 @@ class UnaryCall implements IncomingUnaryCall, StreamReceiver, CallStream {
   // ---- the request ----
 
   body(bytes: Buffer): void {
-    if (this.#answered) return;
+    if (this.#responded) return;
     if (this.#receivedBytes === 0) this.#received = bytes;
     else this.#append(bytes);
     this.#receivedBytes += bytes.length;
@@ -145,12 +145,12 @@ class UnaryCall implements IncomingUnaryCall, StreamReceiver, CallStream {
     }
     const announced = this.#received.readUInt32BE(1);
     if (announced > this.#messageBytesMax) {
-      this.#refuse(
+      this.#reject(
         status.RESOURCE_EXHAUSTED,
         `Received message larger than max (${announced} vs. ${this.#messageBytesMax})`,
       );
     } else if (this.#receivedBytes > prefixBytes + announced) {
-      this.#refuse(status.UNIMPLEMENTED, 'Received a second request message for a unary method');
+      this.#reject(status.UNIMPLEMENTED, 'Received a second request message for a unary method');
     } else if (this.#receivedBytes < prefixBytes + announced) this.#stream.credit(bytes.length);
   }
 
@@ -167,13 +167,13 @@ class UnaryCall implements IncomingUnaryCall, StreamReceiver, CallStream {
   }
 
   halfClosed(): void {
-    if (this.#answered) return;
+    if (this.#responded) return;
     const all = this.#received.subarray(0, this.#receivedBytes);
     this.#received = noBytes;
     if (all.length < prefixBytes || all.length < prefixBytes + all.readUInt32BE(1)) {
-      this.#refuse(status.UNIMPLEMENTED, 'Received no request message for a unary method');
+      this.#reject(status.UNIMPLEMENTED, 'Received no request message for a unary method');
     } else if (all[0] !== 0) {
-      this.#refuse(status.INTERNAL, 'Received a compressed message without a grpc-encoding');
+      this.#reject(status.INTERNAL, 'Received a compressed message without a grpc-encoding');
     } else {
       this.request = all.subarray(prefixBytes);
       this.#plan.take(this);
@@ -242,28 +242,28 @@ class UnaryCall implements IncomingUnaryCall, StreamReceiver, CallStream {
 
   // ---- the answer ----
 
-  answer(message: Buffer): void {
-    if (this.#answered || this.cancelled) return;
-    this.#answered = true;
+  response(message: Buffer): void {
+    if (this.#responded || this.cancelled) return;
+    this.#responded = true;
     const stream = this.#stream;
-    if (stream.answer(answerHeading, message, okTrailers)) return;
+    if (stream.response(responseHeading, message, okTrailers)) return;
     // The answer has to wait for the client, or is too large for one frame.
-    stream.respond(answerHeading, false);
+    stream.respond(responseHeading, false);
     stream.write(framed(message));
     stream.finish(okTrailers);
   }
 
   fail(status: StatusObject): void {
-    if (this.#answered || this.cancelled) return;
+    if (this.#responded || this.cancelled) return;
     // The answer has trailers only.
-    this.#answered = true;
+    this.#responded = true;
     this.#stream.respond(failureBlock(status), true);
   }
 
-  #refuse(code: status, details: string): void {
+  #reject(code: status, details: string): void {
     this.#received = noBytes;
-    if (this.#answered || this.cancelled) return;
-    const { path, isRetry, refuseUnread } = this.#plan;
-    this.fail(refuseUnread({ path, isRetry, followsOthers: false, code, details }));
+    if (this.#responded || this.cancelled) return;
+    const { path, isRetry, rejectUnread } = this.#plan;
+    this.fail(rejectUnread({ path, isRetry, followsOthers: false, code, details }));
   }
 }

@@ -7,18 +7,18 @@ import type { CallerRights } from '../../core/access/caller-rights.ts';
 import type { Caller } from '../../core/tls/caller.ts';
 import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
-import { addressAt, refusalOf, rightsOf, whenVerified } from '../caller-access.ts';
+import { addressAt, rejectionOf, rightsOf, whenVerified } from '../caller-access.ts';
 import type { HandlerParts } from './handler-parts.ts';
 import type { CallStream, IncomingUnaryCall, TakeUnaryCall } from '../incoming-call.ts';
-import { decodeRequest, encodeAnswer, isFailure, type Method } from '../method.ts';
+import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { Call } from '../service.ts';
-import type { UntakenAnswer } from './unread-responses.ts';
+import type { UnreadResponse } from './unread-responses.ts';
 
 /** The part of the service that handles this method. */
 export type HandleUnary<Q, A> = (request: Q, call: Call) => Promise<A>;
 
 /** The memory that an answer takes besides its bytes. */
-const answerBytes = 512;
+const responseBytes = 512;
 
 /** Takes the calls of this method, whatever carries them. */
 export function unaryHandler<Q, A>(
@@ -34,7 +34,7 @@ export function unaryHandler<Q, A>(
 }
 
 /** One call. */
-class UnaryHandler<Q, A> implements Call, QueuedCall, UntakenAnswer {
+class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
   readonly method: string;
   readonly arrivedMs: number;
   readonly requestBytes: number;
@@ -80,10 +80,10 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UntakenAnswer {
     return rightsOf(this.#parts.access, this.#incoming);
   }
 
-  refuseLate(): void {
+  rejectLate(): void {
     const incoming = this.#incoming;
     if (incoming.cancelled) return;
-    incoming.fail(this.#parts.failures.refuseLate(this.#method, incoming, incoming.request));
+    incoming.fail(this.#parts.failures.rejectLate(this.#method, incoming, incoming.request));
   }
 
   begin(): void {
@@ -92,13 +92,13 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UntakenAnswer {
     const { admission, rules, failures, clock } = this.#parts;
     const method = this.#method;
     const { rights } = this;
-    const refusal = rules.refusal(method, incoming, rights);
-    if (refusal !== undefined) {
-      incoming.fail(failures.refuse(method, refusal, incoming, incoming.request));
+    const rejection = rules.refusal(method, incoming, rights);
+    if (rejection !== undefined) {
+      incoming.fail(failures.refuse(method, rejection, incoming, incoming.request));
       return;
     }
     const isCounted = !method.alwaysOn;
-    const reserved = this.requestBytes + (method.writes ? 0 : admission.expectedAnswerBytes);
+    const reserved = this.requestBytes + (method.writes ? 0 : admission.expectedResponseBytes);
     if (isCounted && !admission.enter(reserved)) {
       incoming.fail(failures.refuse(method, failures.full(), incoming, incoming.request));
       return;
@@ -110,16 +110,16 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UntakenAnswer {
       isCounted && this.deadlineMs <= clock.monotonicMs()
         ? ({ kind: 'expired', outcome: method.writes ? 'not-applied' : 'not-a-write' } as const)
         : decodeRequest<Q>(method, incoming.request);
-    const problem = isFailure(request) ? request : refusalOf(method.permission, request, rights);
+    const problem = isFailure(request) ? request : rejectionOf(method.permission, request, rights);
     if (problem !== undefined) {
       if (isCounted) admission.leave(reserved);
       incoming.fail(failures.refuse(method, problem, incoming, incoming.request));
       return;
     }
     this.#handle(request as Q, this).then(
-      (answer) => {
+      (response) => {
         if (isCounted) admission.leave(reserved);
-        this.#answer(answer);
+        this.#response(response);
       },
       (error: unknown) => {
         if (isCounted) admission.leave(reserved);
@@ -128,26 +128,26 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UntakenAnswer {
     );
   }
 
-  #answer(answer: A): void {
+  #response(response: A): void {
     const incoming = this.#incoming;
     if (incoming.cancelled) return;
     const { admission, failures, untaken, clock } = this.#parts;
     const method = this.#method;
-    const mayRefuse = !method.writes && !method.alwaysOn;
+    const mayReject = !method.writes && !method.alwaysOn;
     // A full node does not encode an answer that it would refuse to send.
-    if (mayRefuse && !admission.hasRoomFor(admission.expectedAnswerBytes)) {
+    if (mayReject && !admission.hasRoomFor(admission.expectedResponseBytes)) {
       incoming.fail(failures.refuse(method, failures.full(), incoming, incoming.request));
       return;
     }
     let encoded: Buffer;
     try {
-      encoded = encodeAnswer(method, answer);
+      encoded = encodeResponse(method, response);
     } catch (error) {
       incoming.fail(failures.failed(method, error, incoming, incoming.request));
       return;
     }
-    const held = encoded.length + this.requestBytes + answerBytes;
-    if (mayRefuse) {
+    const held = encoded.length + this.requestBytes + responseBytes;
+    if (mayReject) {
       admission.answered(encoded.length);
       // The outcome of a write is always sent. A read can be repeated.
       if (!admission.hasRoomFor(held)) {
@@ -162,6 +162,6 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UntakenAnswer {
       untaken.delete(this);
       admission.release(held);
     });
-    incoming.answer(encoded);
+    incoming.response(encoded);
   }
 }

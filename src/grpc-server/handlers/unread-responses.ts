@@ -6,7 +6,7 @@ import type { Env } from '../../env/env.ts';
 import type { Admission } from '../admission.ts';
 import type { CallStream } from '../incoming-call.ts';
 
-export interface UntakenAnswer {
+export interface UnreadResponse {
   /** Monotonic milliseconds at which the client last took a whole message, or the answer was made. */
   readonly sinceMs: number;
   readonly stream: CallStream;
@@ -15,11 +15,11 @@ export interface UntakenAnswer {
 /** How often a full node looks for clients that do not take their answers. */
 const checkMs = 1_000;
 
-export class UntakenAnswers {
+export class UnreadResponses {
   readonly #env: Env;
   readonly #admission: Admission;
   readonly #callMsMax: number;
-  readonly #answers = new RenewedSet<UntakenAnswer>();
+  readonly #responses = new RenewedSet<UnreadResponse>();
   #isScheduled = false;
 
   /** `requestMsMax`: the longest time that any call may last. */
@@ -34,13 +34,13 @@ export class UntakenAnswers {
   }
 
   /** The answer is on its way to the client from now on. */
-  add(answer: UntakenAnswer): void {
-    this.#answers.add(answer);
+  add(response: UnreadResponse): void {
+    this.#responses.add(response);
   }
 
   /** The client has taken the answer, or is gone. */
-  delete(answer: UntakenAnswer): void {
-    this.#answers.delete(answer);
+  delete(response: UnreadResponse): void {
+    this.#responses.delete(response);
   }
 
   #checkLater(): void {
@@ -56,7 +56,7 @@ export class UntakenAnswers {
   #giveUpStalled(): void {
     if (!this.#admission.tight) return;
     const beforeMs = this.#env.clock.monotonicMs() - this.#callMsMax;
-    for (const { sinceMs, stream } of this.#answers) {
+    for (const { sinceMs, stream } of this.#responses) {
       if (Math.max(sinceMs, stream.movedMs ?? 0) < beforeMs) stream.close(constants.NGHTTP2_CANCEL);
     }
     this.#checkLater();

@@ -69,7 +69,7 @@ export class GrpcJsUnaryCall extends GrpcJsCall implements IncomingUnaryCall {
     this.#call.once('cancelled', listener);
   }
 
-  answer(message: Buffer): void {
+  response(message: Buffer): void {
     this.#callback(null, message);
   }
 

@@ -3,7 +3,7 @@
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { status } from '@grpc/grpc-js';
 import { hasReceivedRequest } from './grpc-js-call.ts';
-import { previousAttemptsHeader, type RefuseUnread } from '../incoming-call.ts';
+import { previousAttemptsHeader, type RejectUnread } from '../incoming-call.ts';
 import { detailsTrailer, neverRepeat, pushbackTrailer } from '../status.ts';
 
 /** The header in the form that grpc-js reads. */
@@ -24,7 +24,7 @@ export function shortenTimeout(headers: IncomingHttpHeaders): void {
 }
 
 /** The codes with which grpc-js itself refuses a request: it is too large, badly compressed or framed, or names no method. */
-const refusals: ReadonlySet<number> = new Set([
+const rejections: ReadonlySet<number> = new Set([
   status.RESOURCE_EXHAUSTED,
   status.UNIMPLEMENTED,
   status.INTERNAL,
@@ -35,26 +35,26 @@ const refusals: ReadonlySet<number> = new Set([
  * gRPC library that the same call would fail again.
  */
 export function completeStatus(
-  answer: OutgoingHttpHeaders,
+  response: OutgoingHttpHeaders,
   request: IncomingHttpHeaders,
   stream: object,
-  refuseUnread: RefuseUnread,
+  rejectUnread: RejectUnread,
 ): OutgoingHttpHeaders {
-  const code = Number(answer['grpc-status'] ?? status.OK);
-  if (code === status.OK || answer[detailsTrailer] !== undefined) return answer;
-  if (!refusals.has(code)) return { [pushbackTrailer]: neverRepeat, ...answer };
-  const refused = refuseUnread({
+  const code = Number(response['grpc-status'] ?? status.OK);
+  if (code === status.OK || response[detailsTrailer] !== undefined) return response;
+  if (!rejections.has(code)) return { [pushbackTrailer]: neverRepeat, ...response };
+  const rejected = rejectUnread({
     path: request[':path'] ?? '',
     isRetry: Number(request[previousAttemptsHeader]) > 0,
     followsOthers: hasReceivedRequest(stream),
     code,
-    details: decoded(String(answer['grpc-message'] ?? '')),
+    details: decoded(String(response['grpc-message'] ?? '')),
   });
   return {
-    ...answer,
-    'grpc-status': refused.code,
-    'grpc-message': encodeURI(refused.details),
-    ...refused.metadata.toHttp2Headers(),
+    ...response,
+    'grpc-status': rejected.code,
+    'grpc-message': encodeURI(rejected.details),
+    ...rejected.metadata.toHttp2Headers(),
   };
 }
 

@@ -12,7 +12,7 @@ import type { RequestHead } from '../../http2/request-head.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { Http2Stream, Session, StreamReceiver } from '../../http2/stream.ts';
 import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
-import type { RefuseUnread } from '../incoming-call.ts';
+import type { RejectUnread } from '../incoming-call.ts';
 
 /** Members of grpc-js that are used here although they are not public. `server.test.ts` fails if one goes. */
 interface GrpcJsInternals {
@@ -20,12 +20,12 @@ interface GrpcJsInternals {
 }
 
 /** Makes grpc-js serve streams of Kindred's own HTTP/2. */
-export function grpcJsStreams(server: Server, refuseUnread: RefuseUnread): ServeStream {
+export function grpcJsStreams(server: Server, rejectUnread: RejectUnread): ServeStream {
   const internals = server as unknown as GrpcJsInternals;
   return (stream, head, session) => {
     const request = headersOf(head);
-    const adapted = new GrpcJsStream(stream, session, (answer) =>
-      completeStatus(answer, request, adapted, refuseUnread),
+    const adapted = new GrpcJsStream(stream, session, (response) =>
+      completeStatus(response, request, adapted, rejectUnread),
     );
     stream.receiver = adapted;
     internals._streamHandler([], adapted, request);
@@ -37,7 +37,7 @@ class GrpcJsStream extends Duplex implements StreamReceiver {
   /** Why the stream is over, as an error code of HTTP/2. */
   rstCode: number = errorCodes.none;
   readonly #stream: Http2Stream;
-  readonly #complete: (answer: OutgoingHttpHeaders) => OutgoingHttpHeaders;
+  readonly #complete: (response: OutgoingHttpHeaders) => OutgoingHttpHeaders;
   /** Bytes that arrived and have not been used yet. */
   #uncredited = 0;
   #hasResponded = false;
@@ -48,7 +48,7 @@ class GrpcJsStream extends Duplex implements StreamReceiver {
   constructor(
     stream: Http2Stream,
     session: Session,
-    complete: (answer: OutgoingHttpHeaders) => OutgoingHttpHeaders,
+    complete: (response: OutgoingHttpHeaders) => OutgoingHttpHeaders,
   ) {
     // The stream is destroyed when its last frame has left, which is later than the last write.
     super({ autoDestroy: false });

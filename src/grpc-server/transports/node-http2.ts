@@ -26,7 +26,7 @@ import {
   type IncomingUnaryCall,
   nobody,
   previousAttemptsHeader,
-  type RefuseUnread,
+  type RejectUnread,
   type ShownHeaders,
   type TakeUnaryCall,
 } from '../incoming-call.ts';
@@ -73,7 +73,7 @@ export function serveNodeHttp2(
       const take = isPlain(headers) ? dependencies.routes.unary.get(headers[':path'] as string) : undefined;
       if (take === undefined) {
         shortenTimeout(headers);
-        correctAnswers(stream, headers, dependencies.routes.refuseUnread);
+        correctResponses(stream, headers, dependencies.routes.rejectUnread);
         for (const other of others) other(stream, headers);
         return;
       }
@@ -121,14 +121,14 @@ function endSessionWhenOld(
 }
 
 /** Passes what grpc-js answers through `completeStatus`. */
-function correctAnswers(
+function correctResponses(
   stream: ServerHttp2Stream,
   request: IncomingHttpHeaders,
-  refuseUnread: RefuseUnread,
+  rejectUnread: RejectUnread,
 ): void {
   const { respond, sendTrailers } = stream;
-  const complete = (answer: OutgoingHttpHeaders): OutgoingHttpHeaders =>
-    completeStatus(answer, request, stream, refuseUnread);
+  const complete = (response: OutgoingHttpHeaders): OutgoingHttpHeaders =>
+    completeStatus(response, request, stream, rejectUnread);
   stream.respond = (headers, options) =>
     respond.call(stream, complete(headers as OutgoingHttpHeaders), options);
   stream.sendTrailers = (trailers) => sendTrailers.call(stream, complete(trailers));
@@ -146,7 +146,7 @@ function isPlain(headers: IncomingHttpHeaders): boolean {
 const noBytes = Buffer.alloc(0);
 
 /** The headers in the form that grpc-js uses. */
-const answerHeaders: OutgoingHttpHeaders = {
+const responseHeaders: OutgoingHttpHeaders = {
   ':status': 200,
   'content-type': 'application/grpc+proto',
   'grpc-accept-encoding': 'identity,deflate,gzip',
@@ -162,12 +162,12 @@ class NodeUnaryCall implements IncomingUnaryCall {
   readonly #arrivedEpochMs: number;
   readonly #messageBytesMax: number;
   readonly #take: TakeUnaryCall;
-  readonly #refuseUnread: RefuseUnread;
+  readonly #rejectUnread: RejectUnread;
   /** The first part of the request. Most requests arrive in one. */
   #received: Buffer | undefined;
   #more: Buffer[] | undefined;
   #receivedBytes = 0;
-  #answered = false;
+  #responded = false;
   #over = false;
   #onOver: (() => void) | undefined;
   #shown: ShownHeaders | undefined;
@@ -184,7 +184,7 @@ class NodeUnaryCall implements IncomingUnaryCall {
     this.#arrivedEpochMs = env.clock.wallMicros() / 1000;
     this.#messageBytesMax = messageBytesMax;
     this.#take = take;
-    this.#refuseUnread = routes.refuseUnread;
+    this.#rejectUnread = routes.rejectUnread;
   }
 
   listen(): void {
@@ -199,7 +199,7 @@ class NodeUnaryCall implements IncomingUnaryCall {
   // ---- the request ----
 
   #receive(bytes: Buffer): void {
-    if (this.#answered) return;
+    if (this.#responded) return;
     this.#receivedBytes += bytes.length;
     if (this.#received === undefined) this.#received = bytes;
     else {
@@ -211,35 +211,35 @@ class NodeUnaryCall implements IncomingUnaryCall {
     if (this.#received.length < prefixBytes) return;
     const announced = this.#received.readUInt32BE(1);
     if (announced > this.#messageBytesMax) {
-      this.#refuse(
+      this.#reject(
         status.RESOURCE_EXHAUSTED,
         `Received message larger than max (${announced} vs. ${this.#messageBytesMax})`,
       );
     } else if (this.#receivedBytes > prefixBytes + announced) {
-      this.#refuse(status.UNIMPLEMENTED, 'Received a second request message for a unary method');
+      this.#reject(status.UNIMPLEMENTED, 'Received a second request message for a unary method');
     }
   }
 
   #halfClosed(): void {
-    if (this.#answered || this.cancelled) return;
+    if (this.#responded || this.cancelled) return;
     const all = this.#more === undefined ? this.#received : Buffer.concat(this.#more);
     this.#more = undefined;
     this.#received = undefined;
     if (all === undefined || all.length < prefixBytes || all.length < prefixBytes + all.readUInt32BE(1)) {
-      this.#refuse(status.UNIMPLEMENTED, 'Received no request message for a unary method');
+      this.#reject(status.UNIMPLEMENTED, 'Received no request message for a unary method');
       return;
     }
     if (all[0] !== 0) {
-      this.#refuse(status.INTERNAL, 'Received a compressed message without a grpc-encoding');
+      this.#reject(status.INTERNAL, 'Received a compressed message without a grpc-encoding');
       return;
     }
     this.request = all.subarray(prefixBytes);
     this.#take(this);
   }
 
-  #refuse(code: status, details: string): void {
+  #reject(code: status, details: string): void {
     const path = this.#headers[':path'] as string;
-    this.fail(this.#refuseUnread({ path, isRetry: this.isRetry(), followsOthers: false, code, details }));
+    this.fail(this.#rejectUnread({ path, isRetry: this.isRetry(), followsOthers: false, code, details }));
   }
 
   // ---- what the handler asks ----
@@ -287,21 +287,21 @@ class NodeUnaryCall implements IncomingUnaryCall {
 
   // ---- the answer ----
 
-  answer(message: Buffer): void {
-    if (this.#answered || this.cancelled) return;
-    this.#answered = true;
+  response(message: Buffer): void {
+    if (this.#responded || this.cancelled) return;
+    this.#responded = true;
     const { stream } = this;
-    stream.respond(answerHeaders, withTrailers);
+    stream.respond(responseHeaders, withTrailers);
     stream.once('wantTrailers', sendOkTrailers);
     stream.end(framed(message));
   }
 
   /** Answers with trailers only. What the client still sends is read and dropped. */
   fail({ code, details, metadata }: StatusObject): void {
-    if (this.#answered || this.cancelled) return;
-    this.#answered = true;
+    if (this.#responded || this.cancelled) return;
+    this.#responded = true;
     const headers = {
-      ...answerHeaders,
+      ...responseHeaders,
       'grpc-status': code,
       'grpc-message': encodeURI(details),
       ...metadata.toHttp2Headers(),

@@ -44,17 +44,17 @@ const hello = Hello.fromPartial({ protocolVersion: 2, nodeId: 'n1', clusterId: '
 
 test('requests are the bytes of the generated code, and are read back', () => {
   fc.assert(
-    fc.property(digests, deltas, fc.boolean(), (digests, deltas, greets) => {
-      const greeting = greets ? hello : undefined;
-      const frame = codec.encodeRequest({ hello: greeting, digests: codec.encodeDigests(digests), deltas });
+    fc.property(digests, deltas, fc.boolean(), (digests, deltas, sendsHandshake) => {
+      const handshake = sendsHandshake ? hello : undefined;
+      const frame = codec.encodeRequest({ hello: handshake, digests: codec.encodeDigests(digests), deltas });
       const generated = GossipRequest.encode({
-        hello: greeting,
+        hello: handshake,
         digests: digestsMessage(digests),
         deltas: deltasMessage(deltas),
       }).finish();
       expect(Buffer.from(frame)).toEqual(Buffer.from(generated));
       const read = codec.decodeRequest(generated);
-      expect(read.hello).toEqual(greeting);
+      expect(read.hello).toEqual(handshake);
       expect(codec.decodeDigests(read.digests as Uint8Array)).toEqual(digests);
       expect(read.deltas).toEqual(deltas);
     }),
@@ -62,18 +62,18 @@ test('requests are the bytes of the generated code, and are read back', () => {
 });
 
 test('responses are the bytes of the generated code, and are read back', () => {
-  const greeting = HelloReply.fromPartial({ accepted: true, self: hello });
+  const handshake = HelloReply.fromPartial({ accepted: true, self: hello });
   fc.assert(
     fc.property(digests, deltas, (wanted, deltas) => {
-      const frame = codec.encodeResponse({ hello: greeting, digests: codec.encodeDigests(wanted), deltas });
+      const frame = codec.encodeResponse({ hello: handshake, digests: codec.encodeDigests(wanted), deltas });
       const generated = GossipResponse.encode({
-        hello: greeting,
+        hello: handshake,
         wanted: digestsMessage(wanted),
         deltas: deltasMessage(deltas),
       }).finish();
       expect(Buffer.from(frame)).toEqual(Buffer.from(generated));
       const read = codec.decodeResponse(generated);
-      expect(read.hello).toEqual(greeting);
+      expect(read.hello).toEqual(handshake);
       expect(codec.decodeDigests(read.digests as Uint8Array)).toEqual(wanted);
       expect(read.deltas).toEqual(deltas);
     }),
@@ -87,7 +87,7 @@ test('bytes that are no frame are refused as malformed, whatever they are', () =
     deltas: [{ node: 'n3', generation: 5, entries: [{ key: 'zone', value: 'a', version: 1 }] }],
   });
   const change = fc.record({ at: fc.nat(valid.length - 1), byte: fc.nat(255), cut: fc.nat(valid.length) });
-  let refused = 0;
+  let rejected = 0;
   fc.assert(
     fc.property(change, ({ at, byte, cut }) => {
       const bytes = Uint8Array.from(valid);
@@ -97,12 +97,12 @@ test('bytes that are no frame are refused as malformed, whatever they are', () =
         if (digests !== undefined) codec.decodeDigests(digests);
       } catch (error) {
         expect(error).toBeInstanceOf(MalformedError);
-        refused++;
+        rejected++;
       }
     }),
     { numRuns: 2_000 },
   );
-  expect(refused).toBeGreaterThan(100);
+  expect(rejected).toBeGreaterThan(100);
 });
 
 test('what exceeds the bounds is refused', () => {

@@ -21,8 +21,8 @@ import {
 import { Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
 
 /** The content of a frame in either direction. Digests are still encoded: {@link GossipCodec.decodeDigests}. */
-export interface GossipFrame<Greeting> {
-  readonly hello?: Greeting | undefined;
+export interface GossipFrame<Handshake> {
+  readonly hello?: Handshake | undefined;
   readonly digests?: Uint8Array | undefined;
   readonly deltas?: readonly MemberDelta[] | undefined;
 }
@@ -105,21 +105,21 @@ export class GossipCodec {
 
   /** A `GossipRequest`. */
   encodeRequest({ hello, digests, deltas }: GossipFrame<Hello>): Uint8Array {
-    const greeting = hello === undefined ? undefined : Hello.encode(hello).finish();
-    return encodeFrame(greeting, [2, digests], [3, deltas]);
+    const handshake = hello === undefined ? undefined : Hello.encode(hello).finish();
+    return encodeFrame(handshake, [2, digests], [3, deltas]);
   }
 
   /** A `GossipResponse`. Its digests name what the answering node wants. */
   encodeResponse({ hello, digests, deltas }: GossipFrame<HelloReply>): Uint8Array {
-    const greeting = hello === undefined ? undefined : HelloReply.encode(hello).finish();
-    return encodeFrame(greeting, [3, digests], [2, deltas]);
+    const handshake = hello === undefined ? undefined : HelloReply.encode(hello).finish();
+    return encodeFrame(handshake, [3, digests], [2, deltas]);
   }
 
   /** Throws MalformedError. */
   decodeRequest(frame: Uint8Array): GossipFrame<Hello> {
-    const { greeting, second, third } = fieldsOf(frame);
+    const { handshake, second, third } = fieldsOf(frame);
     return {
-      hello: greeting === undefined ? undefined : greetingOf(Hello, greeting),
+      hello: handshake === undefined ? undefined : handshakeOf(Hello, handshake),
       digests: second,
       deltas: third === undefined ? undefined : this.#decodeDeltas(third),
     };
@@ -127,9 +127,9 @@ export class GossipCodec {
 
   /** Throws MalformedError. */
   decodeResponse(frame: Uint8Array): GossipFrame<HelloReply> {
-    const { greeting, second, third } = fieldsOf(frame);
+    const { handshake, second, third } = fieldsOf(frame);
     return {
-      hello: greeting === undefined ? undefined : greetingOf(HelloReply, greeting),
+      hello: handshake === undefined ? undefined : handshakeOf(HelloReply, handshake),
       digests: third,
       deltas: second === undefined ? undefined : this.#decodeDeltas(second),
     };
@@ -189,16 +189,16 @@ const lengthDelimited = 2;
 
 type Part = readonly [field: number, content: Uint8Array | readonly MemberDelta[] | undefined];
 
-function encodeFrame(greeting: Uint8Array | undefined, ...parts: readonly Part[]): Uint8Array {
+function encodeFrame(handshake: Uint8Array | undefined, ...parts: readonly Part[]): Uint8Array {
   // Fields in ascending order, as every encoder writes them.
   parts = [...parts].sort(([a], [b]) => a - b);
-  let size = greeting === undefined ? 0 : fieldBytes(greeting.length);
+  let size = handshake === undefined ? 0 : fieldBytes(handshake.length);
   for (const [, content] of parts) {
     if (content === undefined) continue;
     size += fieldBytes(content instanceof Uint8Array ? content.length : deltasBytes(content));
   }
   const writer = new FrameWriter(size);
-  if (greeting !== undefined) writer.bytes(1, greeting);
+  if (handshake !== undefined) writer.bytes(1, handshake);
   for (const [field, content] of parts) {
     if (content instanceof Uint8Array) writer.bytes(field, content);
     else if (content !== undefined) {
@@ -247,23 +247,23 @@ function numberBytes(value: number): number {
 }
 
 function fieldsOf(frame: Uint8Array): {
-  readonly greeting: Uint8Array | undefined;
+  readonly handshake: Uint8Array | undefined;
   readonly second: Uint8Array | undefined;
   readonly third: Uint8Array | undefined;
 } {
   const reader = new FrameReader(frame);
-  let greeting: Uint8Array | undefined;
+  let handshake: Uint8Array | undefined;
   let second: Uint8Array | undefined;
   let third: Uint8Array | undefined;
   while (reader.more()) {
-    if (reader.field(1, lengthDelimited)) greeting = reader.view();
+    if (reader.field(1, lengthDelimited)) handshake = reader.view();
     else if (reader.field(2, lengthDelimited)) second = reader.view();
     else if (reader.field(3, lengthDelimited)) third = reader.view();
   }
-  return { greeting, second, third };
+  return { handshake, second, third };
 }
 
-function greetingOf<T>(message: { decode(bytes: Uint8Array): T }, bytes: Uint8Array): T {
+function handshakeOf<T>(message: { decode(bytes: Uint8Array): T }, bytes: Uint8Array): T {
   try {
     return message.decode(bytes);
   } catch (cause) {

@@ -80,11 +80,11 @@ export class GossipExchange {
   }
 
   /** The answer to encoded digests. Throws MalformedError. */
-  answer(theirs: Uint8Array): { readonly digests?: Uint8Array; readonly deltas?: readonly MemberDelta[] } {
+  response(theirs: Uint8Array): { readonly digests?: Uint8Array; readonly deltas?: readonly MemberDelta[] } {
     // In a quiet cluster both nodes know the same, and nothing has to be read.
     if (Buffer.compare(theirs, this.digests()) === 0) return {};
     const { state, env } = this.#dependencies;
-    const { wanted, deltas } = state.answer(
+    const { wanted, deltas } = state.response(
       this.codec.decodeDigests(theirs),
       this.#bodyBytesMax,
       this.#from(),

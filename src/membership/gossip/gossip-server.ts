@@ -4,7 +4,7 @@ import { MalformedError } from '../../core/binary.ts';
 import type { Env } from '../../env/env.ts';
 import type { FrameStream } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
-import { type Admit, refusalOf } from '../../peer-link/hello.ts';
+import { type Admit, rejectionOf } from '../../peer-link/hello.ts';
 import type { GossipExchange } from './gossip-exchange.ts';
 
 /** What the answering side needs. */
@@ -15,7 +15,7 @@ export interface GossipServerDependencies {
   readonly hello: () => Hello;
   /** Whether a node is a member now. */
   readonly isMember: (nodeId: string) => boolean;
-  /** See `refusalOf`. */
+  /** See `rejectionOf`. */
   readonly admit?: Admit;
 }
 
@@ -64,30 +64,30 @@ export class GossipServer {
     const receive = (frame: Uint8Array): void => {
       const request = codec.decodeRequest(frame);
       const isFirst = !greeted;
-      const refusal = isFirst ? refusalOf(request.hello, hello(), isMember, stream, admit) : undefined;
-      if (refusal === undefined) {
+      const rejection = isFirst ? rejectionOf(request.hello, hello(), isMember, stream, admit) : undefined;
+      if (rejection === undefined) {
         if (isFirst) this.#streams.set(stream, request.hello?.nodeId);
         greeted = true;
         timer.cancel();
         if (request.deltas !== undefined) exchange.take(request.deltas);
         if (request.digests === undefined) return;
       } else counted.refused++;
-      const answer = codec.encodeResponse({
+      const response = codec.encodeResponse({
         ...(isFirst && {
           hello: {
-            accepted: refusal === undefined,
-            refusal: refusal ?? '',
+            accepted: rejection === undefined,
+            refusal: rejection ?? '',
             self: hello(),
             setBack: false,
             outdated: false,
           },
         }),
-        ...(refusal === undefined && request.digests !== undefined && exchange.answer(request.digests)),
+        ...(rejection === undefined && request.digests !== undefined && exchange.response(request.digests)),
       });
-      counted.bytesSent += answer.byteLength;
-      const takesMore = stream.send(answer);
+      counted.bytesSent += response.byteLength;
+      const takesMore = stream.send(response);
       // A peer that asks and does not read the answers would fill this node's memory. It can connect again.
-      if (refusal !== undefined || !takesMore) end();
+      if (rejection !== undefined || !takesMore) end();
     };
     stream.onFrame((frame) => {
       counted.bytesReceived += frame.byteLength;

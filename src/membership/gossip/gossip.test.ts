@@ -16,7 +16,7 @@ interface Member {
   readonly exchange: GossipExchange;
   readonly gossip: Gossip;
   readonly server: GossipServer;
-  readonly refusals: string[];
+  readonly rejections: string[];
   readonly failed: Set<string>;
 }
 
@@ -63,7 +63,7 @@ function world(members: readonly string[]): World {
       );
       const isMember = (id: string): boolean => members.includes(id);
       const server = new GossipServer({ env, exchange, hello, isMember }, change.server);
-      const refusals: string[] = [];
+      const rejections: string[] = [];
       const failed = new Set<string>();
       const gossip = new Gossip(
         {
@@ -72,7 +72,7 @@ function world(members: readonly string[]): World {
           exchange,
           hello,
           isFailed: (peer) => failed.has(peer),
-          onRefused: (peer, reason) => refusals.push(`${peer}: ${reason}`),
+          onRejected: (peer, reason) => rejections.push(`${peer}: ${reason}`),
         },
         {
           peers: members
@@ -86,7 +86,7 @@ function world(members: readonly string[]): World {
         expect(channel).toBe('gossip');
         server.accept(stream);
       });
-      return { state, exchange, gossip, server, refusals, failed };
+      return { state, exchange, gossip, server, rejections, failed };
     },
   };
 }
@@ -141,7 +141,7 @@ test('a foreign cluster, an unknown sender and another configuration are refused
     const b = await join('n2');
     a.gossip.start();
     env.advance(5_000);
-    expect(a.refusals).toEqual([expect.stringMatching(reason)]);
+    expect(a.rejections).toEqual([expect.stringMatching(reason)]);
     expect(a.exchange.counters.refused).toBeGreaterThan(1);
     expect(b.exchange.counters.refused).toBe(a.exchange.counters.refused);
     expect(b.state.get('n1', 'zone')).toBeUndefined();
@@ -158,7 +158,7 @@ test('whoever answers at the address of another node is not believed', async () 
   await join('n2', { hello: { nodeId: 'n1' } });
   a.gossip.start();
   env.advance(3_000);
-  expect(a.refusals.length).toBe(1);
+  expect(a.rejections.length).toBe(1);
   expect(a.exchange.counters.exchanges).toBe(0);
 });
 
@@ -172,11 +172,11 @@ test('a node that is failed is asked now and then, and a seed more often than ot
   a?.failed.add('n9').add('n10');
   a?.gossip.start();
   for (const [index, { exchange }] of joined.entries()) {
-    const { answer } = exchange;
-    exchange.answer = (theirs) => {
+    const { response } = exchange;
+    exchange.response = (theirs) => {
       const node = members[index] as string;
       asked.set(node, (asked.get(node) ?? 0) + 1);
-      return answer.call(exchange, theirs);
+      return response.call(exchange, theirs);
     };
   }
   env.advance(1_000_000);

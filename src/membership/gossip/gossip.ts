@@ -10,7 +10,7 @@ import { choosePartners } from '../../core/membership/gossip-partner.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import type { Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
-import { refusalIn } from '../../peer-link/hello.ts';
+import { rejectionIn } from '../../peer-link/hello.ts';
 import type { GossipExchange } from './gossip-exchange.ts';
 
 /** Another member, and where it listens. */
@@ -30,7 +30,7 @@ export interface GossipDependencies {
   /** Whether a peer counts as failed. Such peers are asked only rarely. Called again after `partnersChanged`. */
   readonly isFailed: (node: string) => boolean;
   /** Called once for each different reason for which a peer refuses to talk. */
-  readonly onRefused?: (node: string, reason: string) => void;
+  readonly onRejected?: (node: string, reason: string) => void;
 }
 
 /** With whom, and how often. */
@@ -49,7 +49,7 @@ export interface GossipOptions {
   readonly idleMsMax?: number;
 }
 
-const refusalsRemembered = 100;
+const rejectionsRemembered = 100;
 
 interface Conversation {
   readonly peer: GossipPeer;
@@ -68,7 +68,7 @@ export class Gossip {
   #seeds: readonly string[] = [];
   /** By node. The one that was used last comes last. */
   readonly #conversations = new Map<string, Conversation>();
-  readonly #refusals = new Set<string>();
+  readonly #rejections = new Set<string>();
   #partners: { readonly up: readonly string[]; readonly failed: readonly string[] } | undefined;
   #timer: Timer | undefined;
   #closed = false;
@@ -179,8 +179,8 @@ export class Gossip {
     this.#conversations.delete(peer.node);
     this.#conversations.set(peer.node, conversation);
     const { exchange, hello } = this.#dependencies;
-    const greeting = known === undefined ? hello() : undefined;
-    this.#send(conversation, exchange.codec.encodeRequest({ hello: greeting, digests: exchange.digests() }));
+    const handshake = known === undefined ? hello() : undefined;
+    this.#send(conversation, exchange.codec.encodeRequest({ hello: handshake, digests: exchange.digests() }));
   }
 
   #dial(peer: GossipPeer): Conversation | undefined {
@@ -216,7 +216,7 @@ export class Gossip {
     counted.bytesReceived += frame.byteLength;
     try {
       const { hello, deltas, digests } = codec.decodeResponse(frame);
-      if (!conversation.greeted && !this.#greetedBy(conversation, hello)) return;
+      if (!conversation.greeted && !this.#handshakeFrom(conversation, hello)) return;
       if (conversation.askedMs === undefined) throw new MalformedError('an answer that nobody has asked for');
       conversation.askedMs = undefined;
       counted.exchanges++;
@@ -232,20 +232,20 @@ export class Gossip {
     }
   }
 
-  #greetedBy(conversation: Conversation, hello: HelloReply | undefined): boolean {
+  #handshakeFrom(conversation: Conversation, hello: HelloReply | undefined): boolean {
     if (hello === undefined) throw new MalformedError('a first frame that is not the answer to the greeting');
     const { node, host, port } = conversation.peer;
     const own = this.#dependencies.hello();
-    const refusal = refusalIn(hello, { peer: node, address: `${host}:${port}`, own });
-    if (refusal === undefined) {
+    const rejection = rejectionIn(hello, { peer: node, address: `${host}:${port}`, own });
+    if (rejection === undefined) {
       conversation.greeted = true;
       return true;
     }
-    const { exchange, onRefused } = this.#dependencies;
+    const { exchange, onRejected } = this.#dependencies;
     exchange.counted.refused++;
-    if (!this.#refusals.has(refusal) && this.#refusals.size < refusalsRemembered) {
-      this.#refusals.add(refusal);
-      onRefused?.(node, refusal);
+    if (!this.#rejections.has(rejection) && this.#rejections.size < rejectionsRemembered) {
+      this.#rejections.add(rejection);
+      onRejected?.(node, rejection);
     }
     this.#end(conversation);
     return false;

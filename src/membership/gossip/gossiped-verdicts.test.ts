@@ -22,7 +22,7 @@ function watcher(self: string, generation = nowMicros): Watcher {
 
 /** All that `from` knows goes to `to`. */
 function tell(from: Watcher, to: Watcher): void {
-  const { deltas } = from.state.answer(to.state.digests(1e6, 0), 1e6, 0, nowMicros);
+  const { deltas } = from.state.response(to.state.digests(1e6, 0), 1e6, 0, nowMicros);
   to.board.noticed(to.state.merge(deltas, nowMicros));
 }
 

@@ -31,8 +31,8 @@ export interface NodeGossipDependencies {
   readonly stateOf: (node: string) => LivenessState;
   /** Facts that change while the node runs, by key: `load`, `hints`. Asked for every few seconds. */
   readonly facts?: () => Readonly<Record<string, string>>;
-  readonly onRefused?: (node: string, reason: string) => void;
-  /** See `refusalOf`. */
+  readonly onRejected?: (node: string, reason: string) => void;
+  /** See `rejectionOf`. */
   readonly admit?: Admit;
 }
 
@@ -61,7 +61,7 @@ export class NodeGossip {
   constructor(dependencies: NodeGossipDependencies, gossip: GossipConfig) {
     this.#dependencies = dependencies;
     this.#config = gossip;
-    const { env, network, layout, stateOf, onRefused } = dependencies;
+    const { env, network, layout, stateOf, onRejected } = dependencies;
     const { self } = layout;
     const ids = this.#memberIds();
     // The configuration of a thousand members is a hundred times as long as the news, and its digest is enough.
@@ -95,7 +95,7 @@ export class NodeGossip {
         exchange: this.#exchange,
         hello,
         isFailed: (node) => stateOf(node) === 'failed',
-        ...(onRefused !== undefined && { onRefused }),
+        ...(onRejected !== undefined && { onRejected }),
       },
       { ...this.#partners(), intervalMs: gossip.intervalMs },
     );

@@ -15,10 +15,10 @@ async function probing(): Promise<{
   readonly told: string[];
   readonly samples: HeartbeatSample[];
 }> {
-  const { env, network, ask, answer, samples } = heartbeatWorld();
-  await answer(7503, 0, helloOf('n3'));
+  const { env, network, ask, response, samples } = heartbeatWorld();
+  await response(7503, 0, helloOf('n3'));
   const listening = new Heartbeat(
-    { network, env, hello: () => helloOf('n2'), hybridMicros: () => 0, onAnswer: () => {} },
+    { network, env, hello: () => helloOf('n2'), hybridMicros: () => 0, onResponse: () => {} },
     { peer: 'n3', address: { host, port: 7503 } },
   );
   listening.start();

@@ -3,7 +3,7 @@
 import type { Env } from '../../env/env.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { HeartbeatRequest, HeartbeatResponse, type Hello } from '../../gen/kindred/peer/v1/peer.ts';
-import { type Admit, refusalOf } from '../../peer-link/hello.ts';
+import { type Admit, rejectionOf } from '../../peer-link/hello.ts';
 import { probesMax } from './heartbeat.ts';
 import type { StoreWitness } from '../store-witness.ts';
 import type { StoredMarks } from '../stored-watermarks.ts';
@@ -15,7 +15,7 @@ export interface HeartbeatServerDependencies {
   readonly hello: () => Hello;
   /** Whether a node is a member now. */
   readonly isMember: (nodeId: string) => boolean;
-  /** See `refusalOf`. */
+  /** See `rejectionOf`. */
   readonly admit?: Admit;
   /** Called for every caller whose greeting shows that it must not talk to this node. */
   readonly onMismatch?: (hello: Hello) => void;
@@ -93,13 +93,13 @@ export class HeartbeatServer {
       }
       const { hello, isMember, admit, witness, outdated: outdatedOf } = this.#dependencies;
       const greeted = caller !== undefined;
-      const mismatch = greeted ? undefined : refusalOf(request.hello, hello(), isMember, stream, admit);
+      const mismatch = greeted ? undefined : rejectionOf(request.hello, hello(), isMember, stream, admit);
       if (mismatch !== undefined && request.hello !== undefined && !stream.impostor?.(request.hello.nodeId))
         this.#dependencies.onMismatch?.(request.hello);
-      const judged = greeted || mismatch !== undefined ? undefined : request.hello;
-      const outdated = judged === undefined ? undefined : outdatedOf?.(judged);
-      const setBack = judged === undefined ? undefined : witness?.setBack(judged);
-      const refusal = mismatch ?? outdated ?? setBack;
+      const checked = greeted || mismatch !== undefined ? undefined : request.hello;
+      const outdated = checked === undefined ? undefined : outdatedOf?.(checked);
+      const setBack = checked === undefined ? undefined : witness?.setBack(checked);
+      const rejection = mismatch ?? outdated ?? setBack;
       // A caller that does not read its answers gets none. It sends more heartbeats, which can be answered when it reads again.
       if (!writable) return;
       writable = stream.send(
@@ -108,15 +108,15 @@ export class HeartbeatServer {
           hello: greeted
             ? undefined
             : {
-                accepted: refusal === undefined,
-                refusal: refusal ?? '',
+                accepted: rejection === undefined,
+                refusal: rejection ?? '',
                 self: hello(),
                 setBack: setBack !== undefined,
                 outdated: outdated !== undefined,
               },
         }),
       );
-      if (refusal !== undefined) {
+      if (rejection !== undefined) {
         end();
         return;
       }

@@ -9,9 +9,9 @@ import { StoreWitness } from '../store-witness.ts';
 import { StoredMarks } from '../stored-watermarks.ts';
 
 test('every 500 ms an answer gives the round trip and the offset of the clocks', async () => {
-  const { env, samples, events, ask, answer } = heartbeatWorld(3);
+  const { env, samples, events, ask, response } = heartbeatWorld(3);
   // The wall clock of the peer was ahead once and has been set right. Its hybrid clock never goes back.
-  await answer(7500, 250_000);
+  await response(7500, 250_000);
   ask(7500);
   env.advance(10);
   // The greeting is a heartbeat: 3 ms for the connection, 3 there and 3 back, of which the first two overlap.
@@ -29,8 +29,8 @@ test('a peer whose release does not tell its wall clock is compared by its hybri
     stream.onFrame((frame) => {
       const { sequence } = HeartbeatRequest.decode(frame);
       const hello = { accepted: true, refusal: '', self: helloOf('n2'), setBack: false, outdated: false };
-      const answeredAt = env.clock.wallMicros() + 70_000;
-      const response = { sequence, answeredAt, hello, storedMark: 0, probed: [], wallClock: 0 };
+      const respondedAt = env.clock.wallMicros() + 70_000;
+      const response = { sequence, answeredAt: respondedAt, hello, storedMark: 0, probed: [], wallClock: 0 };
       stream.send(HeartbeatResponse.encode(response).finish());
     });
   });
@@ -40,7 +40,7 @@ test('a peer whose release does not tell its wall clock is compared by its hybri
 });
 
 test('a peer that is gone is told at once, and found again when it is back', async () => {
-  const { env, network, samples, events, ask, answer } = heartbeatWorld();
+  const { env, network, samples, events, ask, response } = heartbeatWorld();
   const listener = await network.listen({ host, port: 7500 }, () => {});
   await listener.close();
   ask(7500);
@@ -50,7 +50,7 @@ test('a peer that is gone is told at once, and found again when it is back', asy
   // Full jitter up to 2 s: about one attempt a second.
   expect(attempts).toBeGreaterThan(10);
   expect(attempts).toBeLessThan(60);
-  await answer(7500);
+  await response(7500);
   env.advance(2_100);
   expect(events.at(-1)).toBe('open n2');
   expect(samples.length).toBeGreaterThan(0);
@@ -60,11 +60,11 @@ test('a peer that is gone is told at once, and found again when it is back', asy
 });
 
 test('told that its peer is there, it asks again after the first pause', async () => {
-  const { env, events, ask, answer } = heartbeatWorld();
+  const { env, events, ask, response } = heartbeatWorld();
   const heartbeat = ask(7500);
   env.advance(20_000);
   const attempts = events.length;
-  await answer(7500);
+  await response(7500);
   heartbeat.redial();
   // Within the first pause of 100 ms, instead of up to 2 s.
   env.advance(110);
@@ -80,8 +80,8 @@ test('told that its peer is there, it asks again after the first pause', async (
 });
 
 test('a silent peer gives no samples, and its late answers count once it speaks', async () => {
-  const { env, network, samples, ask, answer } = heartbeatWorld();
-  await answer(7500);
+  const { env, network, samples, ask, response } = heartbeatWorld();
+  await response(7500);
   ask(7500);
   env.advance(1_100);
   const before = samples.length;
@@ -94,8 +94,8 @@ test('a silent peer gives no samples, and its late answers count once it speaks'
 });
 
 test('a connection on which nothing is answered is given up for a new one', async () => {
-  const { env, network, events, samples, ask, answer } = heartbeatWorld();
-  await answer(7500);
+  const { env, network, events, samples, ask, response } = heartbeatWorld();
+  await response(7500);
   ask(7500);
   env.advance(1_100);
   network.silence(7500, true);
@@ -109,22 +109,22 @@ test('a connection on which nothing is answered is given up for a new one', asyn
 });
 
 test('after a standstill of its own process the answers that wait in the sockets are heard first', async () => {
-  const { env, events, ask, answer } = heartbeatWorld();
-  await answer(7500);
+  const { env, events, ask, response } = heartbeatWorld();
+  await response(7500);
   ask(7500);
   env.advance(1_100);
-  env.standStill(4_000);
+  env.stall(4_000);
   env.advance(1_000);
   expect(events).toEqual(['open n2']);
 });
 
 test('a store that was put back is found out by whoever dials it, too', async () => {
-  const { env, events, samples, ask, answer } = heartbeatWorld();
+  const { env, events, samples, ask, response } = heartbeatWorld();
   const witness = new StoreWitness();
   const before = helloOf('n2', { generation: 1, openedAtMark: 5_000_000 });
   expect(witness.setBack(before)).toBeUndefined();
   witness.heard(before, 9_000_000);
-  await answer(7500, 0, helloOf('n2', { generation: 2, openedAtMark: 6_000_000 }));
+  await response(7500, 0, helloOf('n2', { generation: 2, openedAtMark: 6_000_000 }));
   ask(7500, { witness });
   env.advance(3_000);
   expect(events[0]).toMatch(/^refused the data store of n2 has been put back/);
@@ -132,19 +132,19 @@ test('a store that was put back is found out by whoever dials it, too', async ()
 });
 
 test('a refused greeting is told once, the attempts go on', async () => {
-  const { env, events, samples, ask, answer } = heartbeatWorld();
-  await answer(7500, 0, helloOf('n2', { clusterId: 'other' }));
+  const { env, events, samples, ask, response } = heartbeatWorld();
+  await response(7500, 0, helloOf('n2', { clusterId: 'other' }));
   ask(7500);
   env.advance(10_000);
-  const refused = events.filter((event) => event.startsWith('refused'));
-  expect(refused).toEqual(['refused cluster ids differ: "test" on "n1", "other" on "n2"']);
+  const rejected = events.filter((event) => event.startsWith('refused'));
+  expect(rejected).toEqual(['refused cluster ids differ: "test" on "n1", "other" on "n2"']);
   expect(events.filter((event) => event.startsWith('broken')).length).toBeGreaterThan(3);
   expect(samples).toEqual([]);
 });
 
 test('frames that make no sense end the stream, on both sides, and are counted', async () => {
-  const { env, network, events, ask, answer } = heartbeatWorld();
-  const server = await answer(7500);
+  const { env, network, events, ask, response } = heartbeatWorld();
+  const server = await response(7500);
   const stream = network.dial({ host, port: 7500 }, 'control');
   let closed = false;
   stream.onFrame(() => {});
@@ -203,8 +203,8 @@ test('an answer to a heartbeat that was never sent says nothing', async () => {
 });
 
 test('after close nothing is left running', async () => {
-  const { env, samples, ask, answer } = heartbeatWorld();
-  const server = await answer(7500);
+  const { env, samples, ask, response } = heartbeatWorld();
+  const server = await response(7500);
   const heartbeat = ask(7500);
   env.advance(1_000);
   heartbeat.close();
@@ -217,12 +217,12 @@ test('after close nothing is left running', async () => {
 });
 
 test('with liveness: a killed peer is suspect as both its channels break, and soon failed', async () => {
-  const { env, network, ask, answer } = heartbeatWorld();
-  await answer(7500);
+  const { env, network, ask, response } = heartbeatWorld();
+  await response(7500);
   const liveness = new AccrualLiveness({ env }, { self: 'n1', peers: ['n2'] });
   liveness.start();
   ask(7500, {
-    onAnswer: (sample) => liveness.heartbeatAnswered('n2', sample),
+    onResponse: (sample) => liveness.heartbeatResponded('n2', sample),
     onBroken: (reason) => liveness.channelBroken('n2', 'control', reason),
   });
   env.advance(700);
@@ -241,8 +241,8 @@ test('with liveness: a killed peer is suspect as both its channels break, and so
 });
 
 test('a store that comes back with less than its heartbeats said is refused, and told why', async () => {
-  const { env, events, ask, answer } = heartbeatWorld();
-  await answer(7500);
+  const { env, events, ask, response } = heartbeatWorld();
+  await response(7500);
   let mark = 1_000_000;
   const told: string[] = [];
   const onSetBack = (reason: string): void => {
@@ -282,8 +282,8 @@ test('a store that comes back with less than its heartbeats said is refused, and
 });
 
 test('a release that says nothing of marks is not accused', async () => {
-  const { env, events, ask, answer } = heartbeatWorld();
-  await answer(7500);
+  const { env, events, ask, response } = heartbeatWorld();
+  await response(7500);
   const first = ask(7500, { storedMark: () => 5_000_000 });
   env.advance(1_000);
   first.close();

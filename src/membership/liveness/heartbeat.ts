@@ -15,7 +15,7 @@ import {
   type ProbeResult,
 } from '../../gen/kindred/peer/v1/peer.ts';
 import { Backoff } from '../../peer-link/backoff.ts';
-import { refusalIn } from '../../peer-link/hello.ts';
+import { rejectionIn } from '../../peer-link/hello.ts';
 import type { HeartbeatSample } from './liveness.ts';
 import type { StoreWitness } from '../store-witness.ts';
 import type { StoredMarks } from '../stored-watermarks.ts';
@@ -36,7 +36,7 @@ export interface HeartbeatDependencies {
   readonly hybridMicros: () => number;
   /** The mark that this node's store holds on stable storage. 0: there is no store. */
   readonly storedMark?: () => number;
-  readonly onAnswer: (sample: HeartbeatSample) => void;
+  readonly onResponse: (sample: HeartbeatSample) => void;
   /** Judges what the peer says about its own store. */
   readonly witness?: StoreWitness;
   /** Notes the marks that the peer sends. */
@@ -53,7 +53,7 @@ export interface HeartbeatDependencies {
   /** The channel was refused or broke. Called for every failed attempt. */
   readonly onBroken?: (reason: string, end: ChannelEnd) => void;
   /** Called once for each different reason for which the peer or this node refuses to talk. */
-  readonly onRefused?: (reason: string) => void;
+  readonly onRejected?: (reason: string) => void;
 }
 
 /** Whom to ask, and how often. */
@@ -88,7 +88,7 @@ const waitingMax = 256;
  * the present.
  */
 const outstandingMax = 64;
-const refusalsRemembered = 100;
+const rejectionsRemembered = 100;
 /** If a heartbeat timer fires this much too late, this process has stood still. */
 const standstillMs = 1_000;
 
@@ -112,7 +112,7 @@ export class Heartbeat {
   readonly #dependencies: HeartbeatDependencies;
   readonly #options: Required<HeartbeatOptions>;
   readonly #backoff: Backoff;
-  readonly #refusals = new Set<string>();
+  readonly #rejections = new Set<string>();
   readonly #outstanding: (Sent | undefined)[] = new Array<Sent | undefined>(outstandingMax).fill(undefined);
   #stream: FrameStream | undefined;
   #greeted: Hello | undefined;
@@ -120,7 +120,7 @@ export class Heartbeat {
   #sequence = 0;
   readonly #waiting = new Set<Waiting>();
   /** When the last heartbeat was answered. */
-  #answeredMs = 0;
+  #respondedMs = 0;
   /** The timer for the greeting, or otherwise for the next heartbeat or the next attempt. */
   #timer: Timer | undefined;
   #closed = false;
@@ -265,7 +265,7 @@ export class Heartbeat {
       this.#abandon(`${this.#address()} sent a frame that does not decode: ${(error as Error).message}`);
       return;
     }
-    const peer = this.#greeted ?? this.#greetedBy(response);
+    const peer = this.#greeted ?? this.#handshakeFrom(response);
     if (peer === undefined) return;
     this.#dependencies.witness?.heard(peer, response.storedMark);
     this.#dependencies.marks?.answered(peer, response.storedMark);
@@ -274,10 +274,10 @@ export class Heartbeat {
     // The answer is too old, or does not belong to a heartbeat that was sent. It says nothing about the present.
     if (sent === undefined || sent.sequence !== response.sequence) return;
     this.#outstanding[response.sequence % outstandingMax] = undefined;
-    this.#answeredMs = this.#dependencies.env.clock.monotonicMs();
-    const { env, onAnswer } = this.#dependencies;
+    this.#respondedMs = this.#dependencies.env.clock.monotonicMs();
+    const { env, onResponse } = this.#dependencies;
     const middleMicros = (sent.wallMicros + env.clock.wallMicros()) / 2;
-    onAnswer({
+    onResponse({
       roundTripMs: env.clock.monotonicMs() - sent.monotonicMs,
       // A release that does not send its wall clock is compared by its hybrid clock.
       clockOffsetMicros: Math.round((response.wallClock || response.answeredAt) - middleMicros),
@@ -292,24 +292,24 @@ export class Heartbeat {
     }
   }
 
-  #greetedBy({ hello }: HeartbeatResponse): Hello | undefined {
+  #handshakeFrom({ hello }: HeartbeatResponse): Hello | undefined {
     if (hello === undefined) {
       this.#malformedFrames++;
       this.#abandon(`${this.#address()} sent a first frame that is not the answer to the greeting`);
       return undefined;
     }
     const { peer } = this.#options;
-    let refusal = refusalIn(hello, { peer, address: this.#address(), own: this.#dependencies.hello() });
+    let rejection = rejectionIn(hello, { peer, address: this.#address(), own: this.#dependencies.hello() });
     // This node judges the peer's store, although the peer has accepted this node.
-    if (refusal === undefined && hello.self !== undefined) {
+    if (rejection === undefined && hello.self !== undefined) {
       const { outdated, witness } = this.#dependencies;
-      refusal = outdated?.(hello.self) ?? witness?.setBack(hello.self);
+      rejection = outdated?.(hello.self) ?? witness?.setBack(hello.self);
     }
-    if (refusal !== undefined || hello.self === undefined) {
-      const reason = refusal ?? 'no self';
-      if (!this.#refusals.has(reason) && this.#refusals.size < refusalsRemembered) {
-        this.#refusals.add(reason);
-        this.#dependencies.onRefused?.(reason);
+    if (rejection !== undefined || hello.self === undefined) {
+      const reason = rejection ?? 'no self';
+      if (!this.#rejections.has(reason) && this.#rejections.size < rejectionsRemembered) {
+        this.#rejections.add(reason);
+        this.#dependencies.onRejected?.(reason);
       }
       // This answer stops this node's store for good, so it counts only if it comes from the peer itself.
       const { clusterId } = this.#dependencies.hello();
@@ -332,14 +332,14 @@ export class Heartbeat {
   #beat(): void {
     this.#timer?.cancel();
     const { env } = this.#dependencies;
-    this.#answeredMs = env.clock.monotonicMs();
-    let lastMs = this.#answeredMs;
+    this.#respondedMs = env.clock.monotonicMs();
+    let lastMs = this.#respondedMs;
     this.#timer = env.timers.every(this.#options.intervalMs, () => {
       const nowMs = env.clock.monotonicMs();
       // This process has stood still, and answers may lie unread in its sockets. So the silence says nothing about the peer.
-      if (nowMs - lastMs > this.#options.intervalMs + standstillMs) this.#answeredMs = nowMs;
+      if (nowMs - lastMs > this.#options.intervalMs + standstillMs) this.#respondedMs = nowMs;
       lastMs = nowMs;
-      const silentMs = nowMs - this.#answeredMs;
+      const silentMs = nowMs - this.#respondedMs;
       if (silentMs < this.#options.silentMsMax) this.#send(undefined, { regular: true });
       else this.#abandon(`${this.#address()} has answered no heartbeat for ${Math.round(silentMs)} ms`);
     });

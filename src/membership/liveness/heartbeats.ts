@@ -27,7 +27,7 @@ export interface HeartbeatsDependencies {
   readonly detector: AccrualLiveness;
   /** The mark that this node's store holds on stable storage. */
   readonly storedMark: () => number;
-  /** See `refusalOf`. */
+  /** See `rejectionOf`. */
   readonly admit: Admit;
   /** A peer has proof that this node's store was put back to an earlier state. */
   readonly onSetBack: (reason: string) => void;
@@ -145,8 +145,8 @@ export class Heartbeats {
   }
 
   /** Asks each of the helpers to probe the node. */
-  askToProbe(node: string, helpers: readonly string[]): void {
-    for (const helper of helpers) this.#listening.get(helper)?.heartbeat.askToProbe([node]);
+  askToProbe(node: string, probers: readonly string[]): void {
+    for (const prober of probers) this.#listening.get(prober)?.heartbeat.askToProbe([node]);
   }
 
   /** The process that answers at the peer's address. `undefined`: none has answered yet. */
@@ -177,8 +177,8 @@ export class Heartbeats {
         onSetBack,
         outdated,
         onOutdated,
-        onAnswer: (sample) => {
-          detector.heartbeatAnswered(id, sample);
+        onResponse: (sample) => {
+          detector.heartbeatResponded(id, sample);
           clock.observe(env.clock.wallMicros() + sample.hybridOffsetMicros);
         },
         onOpen: () => {

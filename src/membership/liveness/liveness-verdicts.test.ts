@@ -13,7 +13,7 @@ test('what this node found out is published, and taken back', () => {
   expect(board.published).toEqual([{ node: 'n2', state: 'suspect', incarnation: 7 }]);
   env.advance(700);
   expect(board.published).toEqual([{ node: 'n2', state: 'failed', incarnation: 7 }]);
-  liveness.heartbeatAnswered('n2', sample);
+  liveness.heartbeatResponded('n2', sample);
   expect(board.published).toEqual([]);
 });
 
@@ -67,7 +67,7 @@ test('in a large cluster a node listens to some, and believes two who listen to 
   board.news(stranger);
   expect(liveness.state(stranger)).toBe('up');
   // A heartbeat of somebody this node does not listen to changes nothing.
-  liveness.heartbeatAnswered(stranger, sample);
+  liveness.heartbeatResponded(stranger, sample);
   expect(liveness.viewOf(stranger)?.lastHeartbeatAgoMs).toBeUndefined();
   env.advance(1_000);
 });

@@ -32,7 +32,7 @@ test('a silent peer is suspect within 3 s, and failed within 4 s when no helper 
     /^no heartbeat answered for \d+ ms \(phi \d+\.\d\), and neither n3 nor n4 reaches it$/,
   );
   expect(liveness.isUp('n2')).toBe(false);
-  liveness.heartbeatAnswered('n2', sample);
+  liveness.heartbeatResponded('n2', sample);
   expect(changes.at(-1)).toMatchObject({
     node: 'n2',
     from: 'failed',
@@ -77,17 +77,17 @@ test('a killed peer is failed within a second although no helper says a word', (
 
 test('a peer that a helper reaches stays suspect, and is asked about again, until that takes too long', () => {
   const { env, liveness, changes, probes } = livenessWorld(['n2', 'n3', 'n4']);
-  const answer = (nodes: readonly string[]): void => {
-    for (const node of nodes) liveness.heartbeatAnswered(node, sample);
+  const response = (nodes: readonly string[]): void => {
+    for (const node of nodes) liveness.heartbeatResponded(node, sample);
   };
   for (let t = 0; t < 5_000; t += 500) {
-    answer(['n2', 'n3', 'n4']);
+    response(['n2', 'n3', 'n4']);
     env.advance(500);
   }
   const silentFromMs = env.clock.monotonicMs() - 500;
   for (let t = 0; liveness.state('n2') !== 'failed' && t < 20_000; t += 100) {
     env.advance(100);
-    if (t % 500 === 0) answer(['n3', 'n4']);
+    if (t % 500 === 0) response(['n3', 'n4']);
     liveness.probed('n2', 'n3', true);
   }
   expect(steps(changes.slice(3))).toEqual(['n2 suspect', 'n2 failed']);
@@ -106,7 +106,7 @@ test('while it is suspect and reached by others, the reason says so', () => {
   liveness.probed('n2', 'n4', true);
   env.advance(200);
   expect(liveness.viewOf('n2')?.reason).toBe('both channels are broken (reset), but n4 reaches it');
-  liveness.heartbeatAnswered('n2', sample);
+  liveness.heartbeatResponded('n2', sample);
   expect(liveness.state('n2')).toBe('up');
 });
 
@@ -140,13 +140,13 @@ test('a node whose own loop stood still judges nobody until fresh heartbeats had
   const { env, liveness, changes, pass } = livenessWorld(['n2', 'n3']);
   pass(5_000, ['n2', 'n3']);
   changes.length = 0;
-  env.standStill(30_000);
+  env.stall(30_000);
   // What breaks now may have been broken by our own silence.
   liveness.channelBroken('n3', 'data', 'reset');
   liveness.channelBroken('n3', 'control', 'reset');
   env.advance(1_900);
   expect(changes).toEqual([]);
-  liveness.heartbeatAnswered('n2', sample);
+  liveness.heartbeatResponded('n2', sample);
   // And the 32 s are no sample: the mean is what it was.
   expect(liveness.viewOf('n2')?.phi).toBeLessThan(0.01);
   env.advance(900);
@@ -162,7 +162,7 @@ test('a node whose own timers are late is more patient, and well again after a w
     pass(10_000, ['n2']);
     const sinceMs = env.clock.monotonicMs();
     while (liveness.state('n2') !== 'failed') {
-      if (late) env.standStill(600);
+      if (late) env.stall(600);
       env.advance(100);
       if (env.clock.monotonicMs() > 60_000) throw new Error('never failed');
     }
@@ -175,7 +175,7 @@ test('a node whose own timers are late is more patient, and well again after a w
 
   const { env, liveness } = livenessWorld([]);
   for (let i = 0; i < 20; i++) {
-    env.standStill(600);
+    env.stall(600);
     env.advance(100);
   }
   expect(liveness.healthScore).toBeGreaterThanOrEqual(6);
@@ -188,11 +188,11 @@ test('the worst of everything, and silence is failure within 10 s all the same',
   // As uneven as a peer can be that is never suspected.
   for (let i = 0; i < 200; i++) {
     env.advance(i % 2 === 0 ? 2_900 : 10);
-    liveness.heartbeatAnswered('n2', sample);
+    liveness.heartbeatResponded('n2', sample);
   }
   const sinceMs = env.clock.monotonicMs();
   while (liveness.state('n2') !== 'failed' && env.clock.monotonicMs() - sinceMs < 60_000) {
-    env.standStill(600);
+    env.stall(600);
     env.advance(100);
   }
   expect(env.clock.monotonicMs() - sinceMs).toBeLessThan(10_000);
@@ -201,30 +201,30 @@ test('the worst of everything, and silence is failure within 10 s all the same',
 test('a peer that comes and goes has to answer more often in a row before it is up, within bounds', () => {
   const { env, liveness, pass } = livenessWorld(['n2']);
   pass(3_000, ['n2']);
-  const answersAsked: number[] = [];
+  const responsesAsked: number[] = [];
   for (let round = 0; round < 7; round++) {
     liveness.channelBroken('n2', 'data', 'reset');
     liveness.channelBroken('n2', 'control', 'reset');
     env.advance(700);
     expect(liveness.state('n2')).toBe('failed');
     liveness.channelOpened('n2', 'data');
-    let answers = 0;
+    let responses = 0;
     while (liveness.state('n2') !== 'up') {
-      liveness.heartbeatAnswered('n2', sample);
-      answers++;
+      liveness.heartbeatResponded('n2', sample);
+      responses++;
       if (liveness.state('n2') === 'failed') {
         expect(liveness.viewOf('n2')?.reason).toMatch(/^it came back \d times in the last minute, and has/);
       }
       env.advance(500);
     }
-    answersAsked.push(answers);
+    responsesAsked.push(responses);
   }
-  expect(answersAsked).toEqual([1, 2, 3, 4, 5, 5, 5]);
+  expect(responsesAsked).toEqual([1, 2, 3, 4, 5, 5, 5]);
   pass(60_000, ['n2']);
   liveness.channelBroken('n2', 'data', 'reset');
   liveness.channelBroken('n2', 'control', 'reset');
   env.advance(700);
-  liveness.heartbeatAnswered('n2', sample);
+  liveness.heartbeatResponded('n2', sample);
   expect(liveness.state('n2')).toBe('up');
 });
 
@@ -239,7 +239,7 @@ test.each([1, 2, 3, 4, 5])(
     const asks = timers.every(500, () => {
       for (const node of ['n2', 'n3', 'n4']) {
         const restMs = node === 'n2' ? Math.max(0, pausedUntilMs - clock.monotonicMs()) : 0;
-        timers.after(restMs + random.below(40), () => liveness.heartbeatAnswered(node, sample));
+        timers.after(restMs + random.below(40), () => liveness.heartbeatResponded(node, sample));
       }
     });
     const pauses = timers.every(1_700, () => {
@@ -259,7 +259,7 @@ test('the view tells ages, offsets, round trips, phi and why', () => {
   const { env, liveness, board, pass } = livenessWorld(['n2', 'n3']);
   pass(500, ['n2']);
   env.advance(300);
-  liveness.heartbeatAnswered('n2', { roundTripMs: 10, clockOffsetMicros: -50, regular: true });
+  liveness.heartbeatResponded('n2', { roundTripMs: 10, clockOffsetMicros: -50, regular: true });
   env.advance(200);
   board.incarnations.set('n2', 3);
   const [n2, n3] = liveness.view();
@@ -288,7 +288,7 @@ test('the view tells ages, offsets, round trips, phi and why', () => {
 
 test('what was measured of a clock is forgotten when the peer fails', () => {
   const { env, liveness } = livenessWorld(['n2']);
-  liveness.heartbeatAnswered('n2', { roundTripMs: 1, clockOffsetMicros: 86_400_000_000, regular: true });
+  liveness.heartbeatResponded('n2', { roundTripMs: 1, clockOffsetMicros: 86_400_000_000, regular: true });
   expect(liveness.viewOf('n2')?.clockOffsetMicros).toBe(86_400_000_000);
   env.advance(20_000);
   expect(liveness.viewOf('n2')).toMatchObject({ state: 'failed', clockOffsetMicros: undefined });

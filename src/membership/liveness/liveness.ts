@@ -79,7 +79,7 @@ export interface AccrualLivenessDependencies {
   /** Default: verdicts are neither published nor received. */
   readonly board?: VerdictBoard;
   /** Asks each of the helpers to probe the node; each answer goes to `probed`. Default: helpers never answer. */
-  readonly askToProbe?: (node: string, helpers: readonly string[]) => void;
+  readonly askToProbe?: (node: string, probers: readonly string[]) => void;
 }
 
 /** How silence is judged. `failureDetector` in the configuration explains each option, and has the same defaults. */
@@ -213,9 +213,9 @@ export class AccrualLiveness implements Liveness {
 
   viewOf(node: string): PeerLiveness | undefined {
     const nowMs = this.#nowMs;
-    const judgement = this.#detector.judgement(node, nowMs);
-    if (judgement === undefined) return undefined;
-    const { state, reason, phi, heardMs, changedMs, incarnation } = judgement;
+    const assessment = this.#detector.assessment(node, nowMs);
+    if (assessment === undefined) return undefined;
+    const { state, reason, phi, heardMs, changedMs, incarnation } = assessment;
     const measured = this.#measured.get(node);
     return {
       node,
@@ -237,7 +237,7 @@ export class AccrualLiveness implements Liveness {
   }
 
   /** A peer answered a heartbeat. */
-  heartbeatAnswered(node: string, sample: Omit<HeartbeatSample, 'hybridOffsetMicros'>): void {
+  heartbeatResponded(node: string, sample: Omit<HeartbeatSample, 'hybridOffsetMicros'>): void {
     if (!this.#detector.watched.has(node)) return;
     const { clockOffsetMicros, roundTripMs } = sample;
     const measured = this.#measured.get(node);
@@ -259,13 +259,13 @@ export class AccrualLiveness implements Liveness {
    * or unreachable: the peer is suspected at once, and fails unless helpers reach it. `refused`: the peer answered that the two
    * must not talk.
    */
-  channelBroken(node: string, channel: WatchedChannel, reason: string, refused = false): void {
-    this.#act(this.#detector.broke(node, channel, { reason, refused }, this.#nowMs));
+  channelBroken(node: string, channel: WatchedChannel, reason: string, rejected = false): void {
+    this.#act(this.#detector.broke(node, channel, { reason, refused: rejected }, this.#nowMs));
   }
 
   /** A helper reports whether it reached the node that it was asked to probe. */
-  probed(node: string, helper: string, reached: boolean): void {
-    this.#act(this.#detector.probeEnded(node, helper, reached, this.#nowMs));
+  probed(node: string, prober: string, reached: boolean): void {
+    this.#act(this.#detector.probeEnded(node, prober, reached, this.#nowMs));
   }
 
   get #nowMs(): number {

@@ -1,6 +1,6 @@
 /** Decides who may do what on this node, by the cluster map. Counts and logs what is refused. */
 
-import { AccessControl, type RefusedAccess } from '../../access/access-control.ts';
+import { AccessControl, type RejectedAccess } from '../../access/access-control.ts';
 import { AuditLog } from '../../access/audit-log.ts';
 import type { JwtVerifier } from '../../access/jwt-verifier.ts';
 import type { Config } from '../../config/config.ts';
@@ -35,10 +35,10 @@ export async function wireAccess(
 ): Promise<AccessParts> {
   const audit = openAuditLog({ env, log }, { access, node });
   const warnedMs = new Map<string, number>();
-  const onRefused = ({ isEnforced, ...refused }: RefusedAccess): void => {
-    const { identity, permission, problem } = refused;
-    metrics.accessRefused.with(identity, isEnforced ? 'refused' : 'reported').add();
-    if (isEnforced) audit?.tell({ event: 'refused', ...refused });
+  const onRejected = ({ isEnforced, ...rejected }: RejectedAccess): void => {
+    const { identity, permission, problem } = rejected;
+    metrics.accessRejected.with(identity, isEnforced ? 'refused' : 'reported').add();
+    if (isEnforced) audit?.tell({ event: 'refused', ...rejected });
     // Somebody who asks for one bucket after the other must not fill the log.
     const name = `${identity} ${permission.split(':')[0]}`;
     const nowMs = env.clock.monotonicMs();
@@ -64,7 +64,7 @@ export async function wireAccess(
       clusterId: layout.map.clusterId,
       policy: (): AccessPolicy | undefined => layout.map.access,
       members: () => layout.members.length,
-      onRefused,
+      onRejected,
       onOperation: (identity) => operations(identity).add(),
       onMoved: (identity, bytes) => moved(identity).add(bytes),
       jwt,

@@ -8,13 +8,13 @@ import { nodeId, type PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
-import { LevelStore } from '../../linearizable/store-catch-up.ts';
+import { StoreCatchUp } from '../../linearizable/store-catch-up.ts';
 import { leaderOf } from '../../linearizable/peer-owner.ts';
-import type { StoreRefill } from '../../linearizable/store-rebuild.ts';
+import type { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { Logger } from '../../observe/log.ts';
-import { AntiEntropy, type ComparedPeer, type EndedComparison } from '../../repair/anti-entropy/anti-entropy.ts';
-import { comparisonCalls } from '../../repair/anti-entropy/exchange-calls.ts';
+import { AntiEntropy, type ComparedPeer, type EndedExchange } from '../../repair/anti-entropy/anti-entropy.ts';
+import { exchangeCalls } from '../../repair/anti-entropy/exchange-calls.ts';
 import type { PeerPlace } from '../../repair/anti-entropy/exchange-peer.ts';
 import { Operations } from '../../repair/operations.ts';
 import { EngineError } from '../../storage/engine.ts';
@@ -27,26 +27,26 @@ export interface AntiEntropyParts {
   readonly operations: Operations;
   /** What a measurement of divergence draws from. */
   readonly sampledStore: SampledStore;
-  readonly levelStore: LevelStore;
+  readonly storeCatchUp: StoreCatchUp;
 }
 
 /** What anti-entropy needs from other services. */
 export interface AntiEntropyWiring {
   readonly replica: ReplicaParts;
   readonly peers: Peers;
-  readonly storeRefill: Pick<StoreRefill, 'isCopying'>;
+  readonly storeRebuild: Pick<StoreRebuild, 'isCopying'>;
   readonly coordinator: Pick<Coordinator, 'repairLater'>;
   /** Called after every comparison that ended well, with how long ago it began. */
-  readonly onEqual: (ended: EndedComparison, begunAgoMs: number) => void;
+  readonly onEqual: (ended: EndedExchange, begunAgoMs: number) => void;
 }
 
 /** The answering side: comparisons that other nodes begin. */
-export function answerComparisons(
+export function antiEntropyCalls(
   layout: ClusterLayout,
-  { trees, store, judged, closing }: ReplicaParts,
-  storeRefill: Pick<StoreRefill, 'isCopying'>,
+  { trees, store, checked, closing }: ReplicaParts,
+  storeRebuild: Pick<StoreRebuild, 'isCopying'>,
   logPlace: () => PeerPlace | undefined,
-): ReturnType<typeof comparisonCalls> {
+): ReturnType<typeof exchangeCalls> {
   const settle = async (): Promise<number> => {
     await store.flush();
     // Saves the mark. If this store is put back to an earlier state, its mark is smaller, and peers that relied on the comparison
@@ -54,9 +54,9 @@ export function answerComparisons(
     await store.identity.saveHighWater(store.identity.highWaterMicros + 1);
     return store.identity.storedMark;
   };
-  return comparisonCalls({
+  return exchangeCalls({
     trees,
-    isFilling: () => storeRefill.isCopying,
+    isFilling: () => storeRebuild.isCopying,
     logPlace,
     settle,
     told: () => closing.ownStore,
@@ -77,7 +77,7 @@ export function answerComparisons(
       });
     },
     historyFor: (caller, replication) =>
-      judged.handover.toldTo(
+      checked.handover.toldTo(
         caller,
         replication,
         trees.sharedPartitions(caller, replication, 'held-by-peer'),
@@ -87,17 +87,17 @@ export function answerComparisons(
 
 export function wireAntiEntropy(
   foundation: Foundation,
-  { replica, peers, storeRefill, coordinator, onEqual }: AntiEntropyWiring,
+  { replica, peers, storeRebuild, coordinator, onEqual }: AntiEntropyWiring,
   config: Config,
 ): AntiEntropyParts {
   const { env, log, metrics, layout, background } = foundation;
-  const { records, trees, judged, closing, agreed, store } = replica;
+  const { records, trees, checked, closing, agreed, store } = replica;
   const onError = (error: unknown): void => {
     // Listeners of the store know of its failure already, and the node is stopping.
     if (error instanceof EngineError) log.debug({ error }, 'a comparison ended with the store');
     else log.error({ error }, 'a comparison failed unexpectedly');
   };
-  const levelStore = new LevelStore({
+  const storeCatchUp = new StoreCatchUp({
     self: layout.self.id,
     store: store.identity.replicaId,
     map: () => layout.map,
@@ -105,7 +105,7 @@ export function wireAntiEntropy(
     ownersOf: (replication) =>
       layout
         .heldPartitions(replication, layout.self.id)
-        .map((partition) => layout.ownersOf(replication, partition).makers)
+        .map((partition) => layout.ownersOf(replication, partition).coordinatingReplicas)
         .filter((owners) => owners.includes(layout.self.id)),
     storeOf: (node) => peers.link(node).peer?.replicaId,
   });
@@ -114,10 +114,10 @@ export function wireAntiEntropy(
       env,
       trees,
       throttle: background.throttle('comparison'),
-      isAged: (recordKey, record) => judged.judge.isAged(recordKey, record),
-      startMs: () => judged.judge.comparisonStart(),
+      isAged: (recordKey, record) => checked.check.isAged(recordKey, record),
+      startMs: () => checked.check.exchangeStart(),
       mapNumber: () => layout.version,
-      takeHistory: (history) => judged.handover.take(history),
+      takeHistory: (history) => checked.handover.take(history),
       takePromises: async (replication, promises) => {
         for (const { partition, round, floor, ...leader } of promises) {
           if (partition >= layout.partitions)
@@ -128,8 +128,8 @@ export function wireAntiEntropy(
       },
       onEqual: (ended) => {
         const { peer, replication, startedAtMs, process, peerMark, mapNumber } = ended;
-        judged.log.told(peer, replication, { startedAtMs, process, peerMark });
-        levelStore.compared(peer, replication, mapNumber);
+        checked.log.told(peer, replication, { startedAtMs, process, peerMark });
+        storeCatchUp.compared(peer, replication, mapNumber);
         onEqual(ended, store.identity.running.now() - startedAtMs);
       },
       isStoreWanted: (peer) => closing.waitsFor(peer),
@@ -140,7 +140,7 @@ export function wireAntiEntropy(
         merge: (recordKey, record, options) => records.merge(recordKey, record, options),
       },
       peers: () => layout.others.map(({ id }) => id),
-      mayCompare: (peer) => peers.isUp(peer) && !storeRefill.isCopying,
+      mayCompare: (peer) => peers.isUp(peer) && !storeRebuild.isCopying,
       linkOf: (peer) => (layout.isMember(peer) ? peers.background(peer) : undefined),
       repairLater: (recordKey) => {
         const bucket = layout.bucketOf(recordKey);
@@ -160,10 +160,10 @@ export function wireAntiEntropy(
   });
   layout.onChange(() => antiEntropy.layoutChanged());
   const operations = new Operations(env, onError);
-  return { antiEntropy, operations, sampledStore: sampledStoreOf(foundation, replica), levelStore };
+  return { antiEntropy, operations, sampledStore: sampledStoreOf(foundation, replica), storeCatchUp };
 }
 
-function sampledStoreOf({ layout }: Foundation, { store, judged }: ReplicaParts): SampledStore {
+function sampledStoreOf({ layout }: Foundation, { store, checked }: ReplicaParts): SampledStore {
   const owned = ({ replication }: Bucket): readonly PartitionId[] =>
     layout.placementFor(replication).ownedPartitions(layout.self.id);
   return {
@@ -172,7 +172,7 @@ function sampledStoreOf({ layout }: Foundation, { store, judged }: ReplicaParts)
     entries: (partition) => store.records.entries(partition),
     bucketOf: (recordKey, read) => {
       if (read.kind === 'absent') return undefined;
-      if (read.kind === 'found' && judged.judge.isAged(recordKey, read.record)) return undefined;
+      if (read.kind === 'found' && checked.check.isAged(recordKey, read.record)) return undefined;
       return layout.bucketOf(recordKey);
     },
   };

@@ -50,7 +50,7 @@ export function wireCoordinator(
           siblingAlarm.noticed(name, recordKey, siblings, siblingsMax),
       },
       repairThrottle: background.throttle('urgent'),
-      giveUpDamaged: (recordKey) => tombstones.giveUpDamaged(records.place(recordKey)),
+      giveUpCorrupt: (recordKey) => tombstones.giveUpCorrupt(records.place(recordKey)),
     },
     { ...config.reads, repairsMax },
   );

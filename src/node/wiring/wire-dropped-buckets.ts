@@ -29,7 +29,7 @@ export function wireDroppedBuckets(
         for await (const recordKey of keysOf(partition as PartitionId, name)) {
           if (isStopped()) return dropped;
           const place = { recordKey: recordKey.slice(), partition: partition as PartitionId };
-          if (replica.remove(place, () => true).kind === 'kept') replica.removeDamaged(place);
+          if (replica.remove(place, () => true).kind === 'kept') replica.removeCorrupt(place);
           dropped++;
           if (dropped % keysPerSlice === 0) await throttle.take(keysPerSlice, 0);
         }

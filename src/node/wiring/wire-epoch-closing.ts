@@ -49,7 +49,7 @@ export function closeWhenRead(
     // While a newer map is being stored, records of deleted buckets are dropped, and nothing may be written.
     if (!parts.closing.hasLongClock(record) || layout.serving === 0) return;
     // A record of another owner, which a deleted bucket may have left here, is not compared with any peer.
-    if (layout.homesOf(recordKey)?.includes(layout.self.id) !== true) return;
+    if (layout.replicasOf(recordKey)?.includes(layout.self.id) !== true) return;
     parts.replica.closeEpochs(parts.records().place(recordKey)).catch((error: unknown) => {
       // A failed store has told its own listeners.
       if (!(error instanceof EngineError)) log.error({ error }, 'epochs could not be closed');

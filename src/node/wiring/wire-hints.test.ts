@@ -36,9 +36,9 @@ test('a change waits for hints of keys whose owners change, and a node that leav
   const { layout } = foundation;
   const { store, record } = await openWithRecord();
   const { hints } = store;
-  const replay = { refusedMs: () => 0 } as unknown as HintReplay;
-  const handover = awaitHints(foundation, { hints, replay });
-  const waitsFor = () => handover.waitsFor(() => false);
+  const replay = { rejectedMs: () => 0 } as unknown as HintReplay;
+  const transfer = awaitHints(foundation, { hints, replay });
+  const waitsFor = () => transfer.waitsFor(() => false);
 
   const all = layout.map.present;
   const without = (left: string): Arrangement => ({
@@ -78,8 +78,8 @@ async function startWithLost() {
   const { layout } = foundation;
   const { store, record } = await openWithRecord();
   const name = Array.from({ length: 64 }, (_, number) => `k${number}`).find((each) => {
-    const homes = layout.homesOf(keyOf(each));
-    return homes?.includes(lost) && !homes.includes(layout.self.id);
+    const replicas = layout.replicasOf(keyOf(each));
+    return replicas?.includes(lost) && !replicas.includes(layout.self.id);
   }) as string;
   await keep(store, name, record, { counted: true, target: lost });
   const given: string[] = [];

@@ -6,8 +6,8 @@
 import type { Config } from '../../config/config.ts';
 import type { Coordinator } from '../../coordinator/coordinator.ts';
 import type { HintedWrites } from '../../coordinator/hinted-write.ts';
-import type { MergeAnswer, ReplicaClient } from '../../coordinator/replica-client.ts';
-import { makersOf } from '../../core/causality/record.ts';
+import type { MergeResponse, ReplicaClient } from '../../coordinator/replica-client.ts';
+import { coordinatingReplicasOf } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { isSettled } from '../../core/cluster-map/settled-stores.ts';
@@ -15,7 +15,7 @@ import { crc32 } from '../../env/crc32.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { hintCalls } from '../../repair/hints/hint-calls.ts';
-import { HintHandover } from '../../repair/hints/hint-transfer.ts';
+import { HintTransfer } from '../../repair/hints/hint-transfer.ts';
 import { type DroppedHint, HintKeeper } from '../../repair/hints/hint-keeper.ts';
 import { type HintDelivery, HintReplay } from '../../repair/hints/hint-replay.ts';
 import { HintedWriter } from '../../repair/hints/hinted-write.ts';
@@ -92,15 +92,15 @@ export function replayHints(
       isMember: (node) => layout.isMember(node),
       isUp: (node) => peers.isUp(node),
       isLost: (node) => lostMembers(layout).includes(node),
-      homesOf: (recordKey) => receiversOf(layout, recordKey),
+      replicasOf: (recordKey) => receiversOf(layout, recordKey),
       mapNumber: () => layout.version,
       markOf: (node) => peers.storedMarkOf(node),
       isSettled: (record) =>
-        makersOf(decodeRecord(record, crc32)).some((maker) => isSettled(layout.map.settled, maker)),
+        coordinatingReplicasOf(decodeRecord(record, crc32)).some((coordinatingReplica) => isSettled(layout.map.settled, coordinatingReplica)),
       deliver: (target, { recordKey, record, receiverMark }, mapNumber) =>
         new Promise((resolve) => {
           const options = { origin: 'hint', sync: true, receiverMark } as const;
-          const done = (answer: MergeAnswer): void => resolve(hintDelivery(answer));
+          const done = (response: MergeResponse): void => resolve(hintDelivery(response));
           if (layout.isMember(target))
             clientOf(target).merge(recordKey, record, options, timeoutMs, done, mapNumber);
           else resolve('unreachable');
@@ -110,7 +110,7 @@ export function replayHints(
         metrics.hintsReplayed(target).add(count);
         log.info({ peer: target, count }, `handed ${count} hints over to ${target}`);
       },
-      onRefused: (recordKey) => {
+      onRejected: (recordKey) => {
         const bucket = layout.bucketOf(recordKey);
         if (bucket !== undefined) coordinator.repairLater(bucket, recordKey);
       },
@@ -137,8 +137,8 @@ export function replayHints(
 export function awaitHints(
   { env, log, layout }: Foundation,
   { hints, replay }: { readonly hints: HintStore; readonly replay: HintReplay },
-): HintHandover {
-  const handover = new HintHandover({
+): HintTransfer {
+  const transfer = new HintTransfer({
     hints,
     replay,
     isDue: (recordKey) => {
@@ -156,8 +156,8 @@ export function awaitHints(
           'node has these writes, they are lost',
       ),
   });
-  layout.onChange(() => handover.layoutChanged());
-  return handover;
+  layout.onChange(() => transfer.layoutChanged());
+  return transfer;
 }
 
 /** Whether this node no longer owns anything and ends with the change that is under way. */
@@ -182,16 +182,16 @@ function lostMembers(layout: ClusterLayout): readonly NodeId[] {
 function receiversOf(layout: ClusterLayout, recordKey: Uint8Array): readonly NodeId[] | undefined {
   const owners = layout.ownersOfKey(recordKey);
   if (owners === undefined) return undefined;
-  const { homes, learners } = owners;
+  const { homes: replicas, learners } = owners;
   const lost = lostMembers(layout);
-  if (lost.length === 0) return homes;
-  const living = [...homes, ...learners].filter((home) => !lost.includes(home));
-  return living.length === 0 ? homes : living;
+  if (lost.length === 0) return replicas;
+  const living = [...replicas, ...learners].filter((replica) => !lost.includes(replica));
+  return living.length === 0 ? replicas : living;
 }
 
-function hintDelivery(answer: MergeAnswer): HintDelivery {
-  if (answer.kind === 'merged') return answer.synced ? 'confirmed' : 'refused';
-  const { reason } = answer;
+function hintDelivery(response: MergeResponse): HintDelivery {
+  if (response.kind === 'merged') return response.synced ? 'confirmed' : 'refused';
+  const { reason } = response;
   if (reason === 'outdated') return 'outdated';
   return reason === 'refused' || reason === 'record-damaged' ? 'refused' : 'unreachable';
 }

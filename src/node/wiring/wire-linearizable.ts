@@ -13,12 +13,12 @@ import { Deadlines } from '../../env/deadlines.ts';
 import type { KeyLed } from '../../gen/kindred/peer/v1/peer.ts';
 import { KeyCollection } from '../../linearizable/key-collection.ts';
 import { KeyCoordinator } from '../../linearizable/key-coordinator.ts';
-import { KeyUpkeep } from '../../linearizable/key-maintenance.ts';
+import { KeyMaintenance } from '../../linearizable/key-maintenance.ts';
 import { Leaders } from '../../linearizable/leaders.ts';
 import { type OwnerClient, OwnOwner } from '../../linearizable/owner-client.ts';
-import type { OwnersQuestion } from '../../linearizable/owners-query.ts';
+import type { OwnersQuery } from '../../linearizable/owners-query.ts';
 import { ownerCalls, PeerOwner } from '../../linearizable/peer-owner.ts';
-import type { StoreRefill } from '../../linearizable/store-rebuild.ts';
+import type { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import { VotingOwners } from '../../linearizable/voting-owners.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
@@ -29,11 +29,11 @@ import type { ReplicaParts } from './wire-replica.ts';
 export interface LinearizableParts {
   readonly keyCoordinator: KeyCoordinator;
   readonly leaders: Leaders;
-  readonly keyUpkeep: KeyUpkeep;
+  readonly keyMaintenance: KeyMaintenance;
   readonly keyCollection: KeyCollection;
 }
 
-type Refilled = { readonly storeRefill: Pick<StoreRefill, 'isCopying'> };
+type Rebuilt = { readonly storeRebuild: Pick<StoreRebuild, 'isCopying'> };
 
 /**
  * A node with more bytes than this waiting for its disk does not lead. Followers accept as much from one leader: see
@@ -46,7 +46,7 @@ const nothing = new Uint8Array(0);
 
 export function wireLinearizable(
   { env, log, layout, keyHash64, background, metrics }: Foundation,
-  { replica, peers, storeRefill }: { readonly replica: ReplicaParts; readonly peers: Peers } & Refilled,
+  { replica, peers, storeRebuild }: { readonly replica: ReplicaParts; readonly peers: Peers } & Rebuilt,
   options: { readonly startedAtMicros: number; readonly heartbeatMs: number; readonly graceMs: number },
 ): LinearizableParts {
   const { store, agreed } = replica;
@@ -61,7 +61,7 @@ export function wireLinearizable(
   });
   const clientOf = (node: NodeId): OwnerClient => (node === self ? own : new PeerOwner(peers.link(node)));
   const isUp = (node: NodeId): boolean => peers.isUp(node);
-  const isAnswering = (node: NodeId): boolean => {
+  const isResponding = (node: NodeId): boolean => {
     const silentMs = peers.heartbeatAgoMs(node) ?? 0;
     return isUp(node) && silentMs < heartbeatsMissed * options.heartbeatMs;
   };
@@ -72,22 +72,22 @@ export function wireLinearizable(
   const shared = { env, clock: env.clock, self, owners, clientOf, layout, storeOf, records: agreed };
   const leaders = new Leaders({
     ...shared,
-    questions: new Deadlines<OwnersQuestion>(env, (question) => question.end()),
+    queries: new Deadlines<OwnersQuery>(env, (query) => query.end()),
     leader: { store: replicaId, process: options.startedAtMicros },
     promiseOf: (place) => store.promises.get(place),
-    isUp: isAnswering,
-    isDiskBehind: () => store.queuedBytes > queuedBytesMax || storeRefill.isCopying,
-    onDamaged: ({ recordKey, replication }, damage) => keyUpkeep.damaged(recordKey, replication, damage),
+    isUp: isResponding,
+    isDiskBehind: () => store.queuedBytes > queuedBytesMax || storeRebuild.isCopying,
+    onCorrupt: ({ recordKey, replication }, corruption) => keyMaintenance.damaged(recordKey, replication, corruption),
     onTaken: () => metrics.linearizable.taken(),
     onEnded: (why) => metrics.linearizable.ended(why),
     onContended: () => metrics.linearizable.contended(),
-    onUnsettled: ({ recordKey, replication }) => keyUpkeep.later(recordKey, replication),
+    onUnsettled: ({ recordKey, replication }) => keyMaintenance.later(recordKey, replication),
   });
   layout.onChange((map, before) => leaders.forgetBuckets(bucketsToForget(map, before)));
   const keyCoordinator = new KeyCoordinator({
     ...shared,
     isUp,
-    isAnswering,
+    isResponding,
     recoveryAdvice,
     latencyMs: (node) => peers.latencyMs(node),
     hash64: keyHash64,
@@ -95,7 +95,7 @@ export function wireLinearizable(
     leaders,
     linkOf: (node) => peers.link(node),
   });
-  const keyUpkeep: KeyUpkeep = new KeyUpkeep({
+  const keyMaintenance: KeyMaintenance = new KeyMaintenance({
     env,
     coordinator: keyCoordinator,
     throttle: background.throttle('urgent'),
@@ -107,22 +107,22 @@ export function wireLinearizable(
       else log.error({ error }, 'a linearizable key could not be written again');
     },
   });
-  store.records.onDamaged((recordKey) => {
+  store.records.onCorrupt((recordKey) => {
     const bucket = layout.bucketOf(recordKey);
-    if (bucket?.conflictPolicy === 'linearizable') keyUpkeep.damaged(recordKey, bucket.replication);
+    if (bucket?.conflictPolicy === 'linearizable') keyMaintenance.damaged(recordKey, bucket.replication);
   });
   const keyCollection = new KeyCollection(
     { env, self, owners, leaders, ownersChange: () => layout.step !== undefined },
     options,
   );
-  return { keyCoordinator, leaders, keyUpkeep, keyCollection };
+  return { keyCoordinator, leaders, keyMaintenance, keyCollection };
 }
 
 /** What other nodes ask of this one as an owner and as a leader. */
 export function linearizableCalls(
   { env, layout }: Foundation,
   { store, agreed }: ReplicaParts,
-  { keyCoordinator, keyUpkeep, storeRefill }: LinearizableParts & Refilled,
+  { keyCoordinator, keyMaintenance, storeRebuild }: LinearizableParts & Rebuilt,
   { executeOperation }: Pick<KeyValueService, 'executeOperation'>,
 ): Required<Pick<PeerCallHandlers, 'askOwner' | 'leadKey'>> {
   const replicationOf = (recordKey: Uint8Array): number => {
@@ -134,14 +134,14 @@ export function linearizableCalls(
     ...ownerCalls({
       records: agreed,
       store: store.identity.replicaId,
-      abstains: () => storeRefill.isCopying,
+      abstains: () => storeRebuild.isCopying,
       partitions: layout.partitions,
       placeOf: (recordKey) => keyCoordinator.keyOf(recordKey, replicationOf(recordKey)),
     }),
     leadKey: async (call, { deadlineMs, placedBy }) => {
       const { operation, replaces, relay, key } = call;
       if (operation.length === 0) {
-        const leader = await keyUpkeep.lead(call, replicationOf(key));
+        const leader = await keyMaintenance.lead(call, replicationOf(key));
         const value = leader === undefined ? tended : notLed(leader);
         return { $case: 'keyLed', value };
       }

@@ -61,7 +61,7 @@ export function wirePartitionCopy(
       return tree && { tree, leaf: leafOf(keyHash64(recordKey), layout.partitions) };
     },
     queue: (recordKey, record, isNew) =>
-      records.queueMerge(recordKey, record, { sync: false, restoreDamaged: true, unread: true, isNew }),
+      records.queueMerge(recordKey, record, { sync: false, restoreCorrupt: true, unread: true, isNew }),
     queueNew: (recordKey, record) => records.queueNew(recordKey, record),
   };
   // The trees of a partition are made by reading it. If that happened after the copy, all that was copied would have to be read
@@ -100,7 +100,7 @@ export function partitionCopyCalls(
     return (
       layout.buckets.get(bucket)?.conflictPolicy === 'linearizable' &&
       isAwaitingVote(layout.map, node) &&
-      layout.placementFor(ownerClass).isHome(partition, node)
+      layout.placementFor(ownerClass).isReplica(partition, node)
     );
   };
   return rangeCalls({

@@ -6,7 +6,7 @@ import { type NodeId, nodeId } from '../../core/identity.ts';
 import { encodeAddress } from '../../core/cluster-map/member-address.ts';
 import { hasTransferredAllData } from '../../core/cluster-map/removal.ts';
 import { tokenText } from '../../core/layout/token.ts';
-import { newestAgreedFormat } from '../../core/membership/storage-format.ts';
+import { newestLinearizableFormat } from '../../core/membership/storage-format.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
@@ -32,11 +32,11 @@ export function wirePeers(
   {
     store,
     clock,
-    judged,
+    checked,
     closing,
     dataTypes,
     groups,
-  }: Pick<ReplicaParts, 'store' | 'clock' | 'judged' | 'closing' | 'dataTypes' | 'groups'>,
+  }: Pick<ReplicaParts, 'store' | 'clock' | 'checked' | 'closing' | 'dataTypes' | 'groups'>,
   config: Config,
   options: {
     readonly startedAtMicros: number;
@@ -91,14 +91,14 @@ export function wirePeers(
       outdated: (peer) => {
         if (isLost(layout.map, peer))
           return `the data of ${peer.nodeId} are those of a node that the cluster has removed or given up: others have taken its place`;
-        const reason = judged.log.greeted(nodeId(peer.nodeId), peer);
+        const reason = checked.log.greeted(nodeId(peer.nodeId), peer);
         if (reason === undefined) formats.greeted(peer);
         return reason;
       },
-      knownMarks: judged.log.knownMarks(),
+      knownMarks: checked.log.knownMarks(),
       ...judgesOf(store, layout),
       layoutDigest: () => digests().whole,
-      lastStoreOf: (node) => judged.log.lastStoreOf(nodeId(node)),
+      lastStoreOf: (node) => checked.log.lastStoreOf(nodeId(node)),
       savedAddresses: savedAddressesOf(foundation, store),
       // Rounded, because each change is sent to every node.
       facts: () => ({
@@ -108,11 +108,11 @@ export function wirePeers(
     },
     config,
   );
-  const greetingOf = (node: string): Hello | undefined =>
+  const handshakeOf = (node: string): Hello | undefined =>
     peers.isUp(node as NodeId) ? peers.link(node as NodeId).peer : undefined;
   const canRead = (node: string, format: number): boolean => {
-    const greeting = greetingOf(node);
-    return greeting !== undefined && newestFormatOf(greeting) >= format;
+    const handshake = handshakeOf(node);
+    return handshake !== undefined && newestFormatOf(handshake) >= format;
   };
   /** Formats that all nodes switch to once one of them needs the format and all members can read it. */
   const isTaken = (format: number, isWanted: boolean): boolean =>
@@ -123,11 +123,11 @@ export function wirePeers(
       if (options.newestFormat !== undefined) return options.newestFormat;
       if (isTaken(groupsFormat, groups.isWanted)) return groupsFormat;
       if (isTaken(dataTypesFormat, dataTypes.isWanted)) return dataTypesFormat;
-      return isTaken(closedEpochsFormat, closing.isFormatWanted) ? closedEpochsFormat : newestAgreedFormat;
+      return isTaken(closedEpochsFormat, closing.isFormatWanted) ? closedEpochsFormat : newestLinearizableFormat;
     },
     others: () => layout.others.map(({ id }) => id),
     generation: options.startedAtMicros,
-    greetingOf,
+    handshakeOf,
     gossip: peers.gossip.state,
     onRaised: (format) => {
       log.info(
@@ -157,7 +157,7 @@ export function wirePeers(
   // The format may have come with a cluster map.
   identity.onFormatStored(consider);
   for (const onDemand of [dataTypes, groups])
-    onDemand.follow({ consider, obstacles: () => obstaclesTo(onDemand.format, layout, greetingOf) });
+    onDemand.follow({ consider, obstacles: () => obstaclesTo(onDemand.format, layout, handshakeOf) });
   peers.onViewChange(consider);
   // A node without peers never hears of a change, so it decides now.
   consider();
@@ -168,12 +168,12 @@ export function wirePeers(
 function obstaclesTo(
   format: number,
   { others }: ClusterLayout,
-  greetingOf: (node: string) => Hello | undefined,
+  handshakeOf: (node: string) => Hello | undefined,
 ): readonly string[] {
   return others.flatMap(({ id }) => {
-    const greeting = greetingOf(id);
-    if (greeting === undefined) return [`${id} is not up`];
-    return newestFormatOf(greeting) >= format ? [] : [`${id} has an earlier release`];
+    const handshake = handshakeOf(id);
+    if (handshake === undefined) return [`${id} is not up`];
+    return newestFormatOf(handshake) >= format ? [] : [`${id} has an earlier release`];
   });
 }
 
@@ -181,18 +181,18 @@ function obstaclesTo(
 function judgesOf(
   { identity }: DataStore,
   layout: ClusterLayout,
-): { readonly judges: ReadonlySet<NodeId>; readonly judgement: string } {
+): { readonly judges: ReadonlySet<NodeId>; readonly assessment: string } {
   if (identity.former === undefined && identity.layoutWitnesses.length > 0) {
     return {
       judges: new Set(identity.layoutWitnesses),
-      judgement:
+      assessment:
         'are up under the same configuration. It has no data and was started under another layout than before, and a node that has ' +
         'data refuses to. If they do not start, stop all nodes and undo the change of members, zones, weights or replication',
     };
   }
   return {
     judges: identity.former === undefined ? new Set() : layout.sharingNodes,
-    judgement:
+    assessment:
       'have seen that its data, which came under another replica id, are not older than deletions that were forgotten. If one of them ' +
       'will not come back, stop this node, and start it with an empty data directory',
   };
@@ -237,11 +237,11 @@ function stopsOfStore(
       // such nodes would be a quorum that answers "absent". So nothing is decided before the node serves by that map. Until then
       // the peer refuses it again and again.
       const isBehind = (): boolean => peer.mapNumber > layout.version;
-      const judge = (): void => {
+      const check = (): void => {
         if (!isBehind() && !isOwnLost()) outdate(reason);
       };
-      if (isBehind()) void learnFrom(nodeId(peer.nodeId))?.then(judge);
-      else judge();
+      if (isBehind()) void learnFrom(nodeId(peer.nodeId))?.then(check);
+      else check();
     },
   };
 }

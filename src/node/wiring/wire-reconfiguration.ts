@@ -13,17 +13,17 @@ import type { FrameStream } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { askForMap } from '../../reconfiguration/cluster-map/ask-for-map.ts';
-import { ChangePart, type ComparisonEnd } from '../../reconfiguration/rebalance/change-part.ts';
+import { ChangePart, type ExchangeEnd } from '../../reconfiguration/rebalance/change-part.ts';
 import type { DroppedBuckets } from '../../reconfiguration/rebalance/dropped-buckets.ts';
 import { Reconfiguration } from '../../reconfiguration/reconfiguration.ts';
 import { WaitingNodes } from '../../reconfiguration/cluster-map/waiting-nodes.ts';
 import type { AntiEntropy } from '../../repair/anti-entropy/anti-entropy.ts';
 import { noCounts } from '../../repair/anti-entropy/exchange-run.ts';
-import type { HintHandover } from '../../repair/hints/hint-transfer.ts';
+import type { HintTransfer } from '../../repair/hints/hint-transfer.ts';
 import { findSettledEpoch } from '../../repair/hints/settled-epoch.ts';
 import { EngineError } from '../../storage/engine.ts';
 import type { Foundation } from '../foundation.ts';
-import { type ForeignRecords, wireForeignRecords } from './wire-unowned-records.ts';
+import { type UnownedRecords, wireUnownedRecords } from './wire-unowned-records.ts';
 import type { CopyPartitions } from './wire-partition-copy.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
@@ -41,7 +41,7 @@ export interface ReconfigurationParts {
 
 const mapTimeoutMs = 3_000;
 /** An operator is waiting for the answer. */
-const answerTimeoutMs = 1_000;
+const responseTimeoutMs = 1_000;
 /** A plan is one entry of gossip. */
 const planEntry = 'plan';
 
@@ -52,17 +52,17 @@ export function wireReconfiguration(
     readonly peers: Peers;
     readonly antiEntropy: AntiEntropy;
     readonly copyPartitions: CopyPartitions;
-    readonly hints: HintHandover;
+    readonly hints: HintTransfer;
     readonly diskFree: () => number;
     readonly droppedBuckets: DroppedBuckets;
-    /** See `LevelStore`. */
+    /** See `StoreCatchUp`. */
     readonly isLevel: () => boolean;
   },
 ): ReconfigurationParts {
   const { env, log, layout } = foundation;
   const { replica, peers, diskFree, droppedBuckets } = parts;
   const { identity } = replica.store;
-  const foreignRecords = wireForeignRecords(foundation, replica);
+  const unownedRecords = wireUnownedRecords(foundation, replica);
   const onError = (error: unknown): void => {
     // Whoever listens to the store has heard of its failure already, and the node is stopping.
     if (error instanceof EngineError) log.debug({ error }, 'a change of members ended with the store');
@@ -76,7 +76,7 @@ export function wireReconfiguration(
     replications: () => layout.classNumbers,
     changedPartitions: (replication) => layout.changedPartitions(replication),
     lost: () => layout.map.change?.without ?? [],
-    ...movingOf(foundation, { ...parts, foreignRecords }),
+    ...movingOf(foundation, { ...parts, unownedRecords }),
     hintsLeft: (isStopped) => parts.hints.waitsFor(isStopped),
     flush: async () => {
       await replica.store.flush();
@@ -101,9 +101,9 @@ export function wireReconfiguration(
     identity,
     send: (node, call, timeoutMs, callback) => peers.link(node).call(call, timeoutMs, callback),
     readChange: () => ({ $case: 'changeProgress', value: changePart.progress }),
-    greetingOf: (node): Hello | undefined => (peers.isUp(node) ? peers.link(node).peer : undefined),
-    answers: async (node) => (await askFor(node, answerTimeoutMs)) !== undefined,
-    lastStoreOf: (node) => replica.judged.log.lastStoreOf(node),
+    handshakeOf: (node): Hello | undefined => (peers.isUp(node) ? peers.link(node).peer : undefined),
+    responses: async (node) => (await askFor(node, responseTimeoutMs)) !== undefined,
+    lastStoreOf: (node) => replica.checked.log.lastStoreOf(node),
     highestRound: () => replica.store.promises.highestRound,
     waiting: () => waitingNodes.list,
     plans: {
@@ -113,7 +113,7 @@ export function wireReconfiguration(
     prepare: (map) => layout.prepare(map, () => new Promise((resolve) => env.timers.endOfTick(resolve))),
     dropDeleted: async (map) => {
       await droppedBuckets.prepare(map);
-      if (await foreignRecords.dropMissed(map)) changePart.copyAnew();
+      if (await unownedRecords.dropMissed(map)) changePart.copyAnew();
     },
     onFormatRaised: () => peers.recheck(),
     onError,
@@ -155,7 +155,7 @@ export function wireReconfiguration(
         self: layout.self.id,
         map: layout.map,
         isNewStore: identity.openedAtMark === 0,
-        hasMetMember: layout.others.some(({ id }) => replica.judged.log.lastStoreOf(id) !== undefined),
+        hasMetMember: layout.others.some(({ id }) => replica.checked.log.lastStoreOf(id) !== undefined),
         isAnyMemberUp: layout.others.some(({ id }) => peers.isUp(id)),
       };
       return map !== undefined && mayAdoptMap(situation, node, map) ? map : undefined;
@@ -174,15 +174,15 @@ function movingOf(
     replica,
     copyPartitions,
     antiEntropy,
-    foreignRecords,
-  }: { readonly foreignRecords: ForeignRecords } & Omit<
+    unownedRecords,
+  }: { readonly unownedRecords: UnownedRecords } & Omit<
     Parameters<typeof wireReconfiguration>[1],
     'diskFree' | 'hints' | 'droppedBuckets' | 'isLevel'
   >,
 ): Pick<ConstructorParameters<typeof ChangePart>[0], 'copy' | 'compare' | 'drop'> {
   const { store } = replica;
   const owns = (replication: number, partition: PartitionId): boolean =>
-    layout.placementFor(replication).isHome(partition, layout.self.id);
+    layout.placementFor(replication).isReplica(partition, layout.self.id);
   const classOf = (recordKey: Uint8Array): number | undefined => layout.ownerClassOf(bucketNameOf(recordKey));
   const partitionOfKey = (recordKey: Uint8Array): PartitionId =>
     partitionOf(tokenOf(keyHash64, recordKey), layout.partitions);
@@ -191,7 +191,7 @@ function movingOf(
     replica.lateWrites.keysFor(peer)?.filter((recordKey) => {
       if (classOf(recordKey) !== replication) return false;
       const partition = partitionOfKey(recordKey);
-      return !owns(replication, partition) && layout.placementFor(replication).isHome(partition, peer);
+      return !owns(replication, partition) && layout.placementFor(replication).isReplica(partition, peer);
     });
   let raisedFor: ReadonlySet<PartitionId> | undefined;
   return {
@@ -209,7 +209,7 @@ function movingOf(
       const isUrgent = !layout.map.present.members.some(({ id }) => id === self);
       return await copyPartitions({ missing, counts, ownersOf, isUrgent, isStopped });
     },
-    compare: async (peer, replication, isStopped): Promise<ComparisonEnd> => {
+    compare: async (peer, replication, isStopped): Promise<ExchangeEnd> => {
       const how = {
         scope: 'held',
         bucket: undefined,
@@ -235,7 +235,7 @@ function movingOf(
           return { kind: 'not-yet', why: outcome.message };
       }
     },
-    drop: foreignRecords.drop,
+    drop: unownedRecords.drop,
   };
 }
 

@@ -26,7 +26,7 @@ test('a record that waits while the cluster map changes is refused', async () =>
   const { record } = written(await (await openHints()).write('k', 'v'));
   const { epochs } = store.identity;
   while (epochs.epochsLeft > 0) epochs.nextEpoch();
-  const how = { sync: true, restoreDamaged: false, placedBy: 1 };
+  const how = { sync: true, restoreCorrupt: false, placedBy: 1 };
   const merged = records.merge(keyOf('k'), encodeRecord(record, crc32), how);
   foundation.layout.holdCalls(2);
   await expect(merged).rejects.toThrow(WrongLayoutError);
@@ -37,17 +37,17 @@ test('a damaged record is given up when it was found lost twice, and not because
   const foundation = await layFoundation(config, {});
   const engine = new ControlledEngine();
   const store = await openStore(foundation, config, { openEngine: async () => engine });
-  const { records, judged } = await wireReplica(foundation, store, config);
+  const { records, checked } = await wireReplica(foundation, store, config);
   const { record } = written(await (await openHints()).write('k', 'v'));
   const place = records.place(keyOf('k'));
-  const how = { sync: true, restoreDamaged: true, placedBy: 1 };
+  const how = { sync: true, restoreCorrupt: true, placedBy: 1 };
   const write = () => records.merge(place.recordKey, encodeRecord(record, crc32), how);
   const rot = () =>
     engine.replace({ from: Uint8Array.of(1), to: Uint8Array.of(2) }, () => Buffer.from('rot'));
   const { running } = store.identity;
   const findLostAfterGrace = async () => {
     running.atLeast(running.now() + config.tombstones.graceMs);
-    await judged.lostRecords.lost(place);
+    await checked.lostRecords.lost(place);
     await store.flush();
     return records.readStored(place.recordKey).kind;
   };

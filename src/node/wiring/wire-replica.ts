@@ -13,8 +13,8 @@ import { FormatOnDemand } from '../../membership/format-on-demand.ts';
 import { LateWrites } from '../../reconfiguration/rebalance/late-writes.ts';
 import { ReplicaTrees } from '../../repair/anti-entropy/replica-trees.ts';
 import type { EpochClosing } from '../../repair/epoch-closing.ts';
-import type { TombstoneJudge } from '../../repair/tombstones/tombstone-policy.ts';
-import { AgreedRecords } from '../../replica/linearizable-records.ts';
+import type { TombstonePolicy } from '../../repair/tombstones/tombstone-policy.ts';
+import { LinearizableRecords } from '../../replica/linearizable-records.ts';
 import type { RecordChanges } from '../../replica/pending-records.ts';
 import { PlacedRecords } from '../../replica/placed-records.ts';
 import { RecordCache, type RecordPlace } from '../../replica/record-cache.ts';
@@ -26,7 +26,7 @@ import type { Foundation } from '../foundation.ts';
 import type { NodeOverrides } from '../node-overrides.ts';
 import { identityOf } from '../open-store.ts';
 import { closeWhenRead, wireEpochClosing } from './wire-epoch-closing.ts';
-import { type JudgedTombstones, judgeTombstones } from './wire-tombstones.ts';
+import { type CheckedTombstones, checkTombstones } from './wire-tombstones.ts';
 
 const requestMemory = { entriesMax: 100_000, windowMs: 600_000 };
 
@@ -37,12 +37,12 @@ export interface ReplicaParts {
   readonly identity: Identity;
   readonly replica: Replica;
   /** The same for linearizable keys. */
-  readonly agreed: AgreedRecords;
+  readonly agreed: LinearizableRecords;
   /** The replica, asked by record key instead of by place. */
   readonly records: PlacedRecords;
   readonly recordCache: RecordCache;
   readonly trees: ReplicaTrees;
-  readonly judged: JudgedTombstones;
+  readonly checked: CheckedTombstones;
   readonly lateWrites: LateWrites;
   readonly closing: EpochClosing;
   readonly storedBytes: StoredBytes;
@@ -95,35 +95,35 @@ export async function wireReplica(
     },
     { recordBytesMax: config.limits.recordBytesMax, membersMax: config.dataTypes.membersMax },
   );
-  const judged = await judgeTombstones(foundation, { store, clock, replica }, config);
+  const checked = await checkTombstones(foundation, { store, clock, replica }, config);
   const onRead = closeWhenRead(foundation, { closing, replica, records: () => records });
-  const trees = treesOf(foundation, { store, replica, judge: judged.judge, onRead }, config);
+  const trees = treesOf(foundation, { store, replica, check: checked.check, onRead }, config);
   const lateWrites = new LateWrites({
     leaving: () => foundation.layout.leavingPartitions,
-    storeOf: (node) => judged.log.lastStoreOf(node),
+    storeOf: (node) => checked.log.lastStoreOf(node),
   });
-  changes.follow(judged, trees, lateWrites, storedBytes);
+  changes.follow(checked, trees, lateWrites, storedBytes);
   // Opened before anything is written, because the trees must know by then what is stored of them.
   await trees.open();
   foundation.layout.onChange((map, before) => {
-    judged.layoutChanged(map, before);
+    checked.layoutChanged(map, before);
     trees.layoutChanged();
     lateWrites.layoutChanged(map, before);
     closing.beginAnew();
     storedBytes.layoutChanged();
   });
-  store.records.onDamaged((recordKey) => {
+  store.records.onCorrupt((recordKey) => {
     // The tree no longer counts the damaged record, so the cached copy must not replace it.
     recordCache.delete(nameOf(recordKey));
     trees.damaged(recordKey);
     closing.beginAnew();
   });
-  const agreed = new AgreedRecords({
+  const agreed = new LinearizableRecords({
     pending: replica.pending,
     promises: store.promises,
     crc32,
     roundsFrom: () => layout.map.roundsFrom ?? 0,
-    ageMs: (key, record) => judged.judge.ageMs(key, record),
+    ageMs: (key, record) => checked.check.ageMs(key, record),
     startedAtMicros: wallMicros(),
   });
   const records = new PlacedRecords({
@@ -132,8 +132,8 @@ export async function wireReplica(
     buckets: layout.buckets,
     hash64: keyHash64,
     partitions: layout.partitions,
-    isCollectable: (place, record) => judged.judge.isCollectable(place, record),
-    isHintOutdated: judged.isHintOutdated,
+    isCollectable: (place, record) => checked.check.isCollectable(place, record),
+    isHintOutdated: checked.isHintOutdated,
   });
   return {
     store,
@@ -144,7 +144,7 @@ export async function wireReplica(
     records,
     recordCache,
     trees,
-    judged,
+    checked,
     lateWrites,
     closing,
     storedBytes,
@@ -178,12 +178,12 @@ function treesOf(
   {
     store,
     replica,
-    judge,
+    check,
     onRead,
   }: {
     readonly store: DataStore;
     readonly replica: Replica;
-    readonly judge: TombstoneJudge;
+    readonly check: TombstonePolicy;
     readonly onRead: (recordKey: Uint8Array, record: Uint8Array) => void;
   },
   config: Config,
@@ -202,7 +202,7 @@ function treesOf(
       store: store.trees,
       changesIn: (partition) => replica.changesIn(partition),
       throttle: background.throttle('rebuild'),
-      isAged: (recordKey, record) => judge.isAged(recordKey, record),
+      isAged: (recordKey, record) => check.isAged(recordKey, record),
       onRead,
       onRepaired: (partition) =>
         log.warn(
@@ -218,7 +218,7 @@ function treesOf(
 
 /** Passes each change of a record on to the judge of tombstones, the trees and others, which are made after the replica. */
 class RecordFollowers implements RecordChanges {
-  #judged: JudgedTombstones | undefined;
+  #checked: CheckedTombstones | undefined;
   #trees: ReplicaTrees | undefined;
   #lateWrites: LateWrites | undefined;
   #storedBytes: StoredBytes | undefined;
@@ -227,12 +227,12 @@ class RecordFollowers implements RecordChanges {
 
   /** Must be called before the first write. */
   follow(
-    judged: JudgedTombstones,
+    checked: CheckedTombstones,
     trees: ReplicaTrees,
     lateWrites: LateWrites,
     storedBytes: StoredBytes,
   ): void {
-    this.#judged = judged;
+    this.#checked = checked;
     this.#trees = trees;
     this.#lateWrites = lateWrites;
     this.#storedBytes = storedBytes;
@@ -240,8 +240,8 @@ class RecordFollowers implements RecordChanges {
 
   changed(...change: Parameters<RecordChanges['changed']>): void {
     const [place, before, after, sync] = change;
-    const { judge, lostRecords } = this.#judged as JudgedTombstones;
-    judge.changed(place, before, after);
+    const { check, lostRecords } = this.#checked as CheckedTombstones;
+    check.changed(place, before, after);
     if (before === 'damaged') lostRecords.replaced(place);
     (this.#trees as ReplicaTrees).changed(place, before, after, sync);
     (this.#lateWrites as LateWrites).changed(place);

@@ -107,7 +107,7 @@ function ownersFor(
           const node = voting.nodeOf(owner);
           return node !== undefined && storeOf(node) === owner ? [node] : [];
         }),
-        answers: quorumOf(stores.length),
+        responses: quorumOf(stores.length),
       }));
       return { ownerClass, groups, layoutVersion };
     }

@@ -2,7 +2,7 @@
 
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
-import { StoreRefill } from '../../linearizable/store-rebuild.ts';
+import { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import { EngineError } from '../../storage/engine.ts';
 import type { Foundation } from '../foundation.ts';
 import type { AntiEntropyParts } from './wire-anti-entropy.ts';
@@ -10,11 +10,11 @@ import type { CopyPartitions } from './wire-partition-copy.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
 /** `comparing`: made later, because comparisons wait for the copy. Rejects with EngineError. */
-export async function wireStoreRefill(
+export async function wireStoreRebuild(
   { env, log, layout }: Foundation,
   { store }: ReplicaParts,
   parts: { readonly copyPartitions: CopyPartitions; readonly comparing: () => AntiEntropyParts },
-): Promise<StoreRefill> {
+): Promise<StoreRebuild> {
   const { id: self } = layout.self;
   const counts = { partitionsDone: 0, records: 0, bytes: 0 };
   /** The partitions that earlier attempts have left. */
@@ -25,7 +25,7 @@ export async function wireStoreRefill(
     const placements = [...new Set(agreed.map(({ replication }) => replication))].map(layout.placementFor);
     const ownersOf = (partition: PartitionId): readonly (readonly NodeId[])[] =>
       placements
-        .filter((placement) => placement.isHome(partition, self))
+        .filter((placement) => placement.isReplica(partition, self))
         .map((placement) => placement.homes(partition).filter((node) => !isAwaitingVote(layout.map, node)))
         .filter((owners) => owners.length > 0);
     const owned = placements.flatMap((placement) => placement.ownedPartitions(self));
@@ -39,12 +39,12 @@ export async function wireStoreRefill(
     log.info({ ...counts, partitionsLeft: missing.size }, `copied ${counts.records} linearizable keys`);
     return isDone;
   };
-  const refill = new StoreRefill(
+  const refill = new StoreRebuild(
     {
       env,
       isAwaitingVote: () => isAwaitingVote(layout.map, self, store.identity.replicaId),
       copy,
-      uncompared: () => parts.comparing().levelStore.uncompared,
+      uncompared: () => parts.comparing().storeCatchUp.uncompared,
       compareSoon: (node) => parts.comparing().antiEntropy.compareSoon(node),
       onError: (error) => {
         // Listeners of the store know of its failure already, and the node is stopping.

@@ -7,11 +7,11 @@ import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { isSettled } from '../../core/cluster-map/settled-stores.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { Logger } from '../../observe/log.ts';
-import { type ComparisonLog, openComparisonLog } from '../../repair/anti-entropy/exchange-log.ts';
+import { type ExchangeLog, openExchangeLog } from '../../repair/anti-entropy/exchange-log.ts';
 import { LostRecords } from '../../repair/anti-entropy/lost-records.ts';
-import { CollectionHandover } from '../../repair/tombstones/collection-transfer.ts';
+import { CollectionTransfer } from '../../repair/tombstones/collection-transfer.ts';
 import { TombstoneCollection } from '../../repair/tombstones/tombstone-collection.ts';
-import { TombstoneJudge } from '../../repair/tombstones/tombstone-policy.ts';
+import { TombstonePolicy } from '../../repair/tombstones/tombstone-policy.ts';
 import type { PlacedRecords } from '../../replica/placed-records.ts';
 import type { PlacedKey, Replica } from '../../replica/replica.ts';
 import type { DataStore } from '../../storage/data-store.ts';
@@ -26,36 +26,36 @@ interface HeldRecords {
 }
 
 /** Tells of single records whether they are tombstones that may go. */
-export interface JudgedTombstones {
-  readonly log: ComparisonLog;
-  readonly judge: TombstoneJudge;
+export interface CheckedTombstones {
+  readonly log: ExchangeLog;
+  readonly check: TombstonePolicy;
   /**
    * Whether a hint for the key may be older than what was collected, or than this store. `receiverMark` is the newest mark of
    * this node's store that was known when the hint was kept; 0: none. Throws MalformedError for bytes that are no record.
    */
   readonly isHintOutdated: (place: PlacedKey, record: Uint8Array, receiverMark: number) => boolean;
-  readonly handover: CollectionHandover;
+  readonly handover: CollectionTransfer;
   readonly lostRecords: LostRecords<PlacedKey>;
   /** Called when the cluster map has changed, before anything is served by the new one. */
   readonly layoutChanged: (map: ClusterMap, before: ClusterMap) => void;
 }
 
 /** What tombstones are made of, in a node. */
-export interface Tombstones extends JudgedTombstones {
+export interface Tombstones extends CheckedTombstones {
   readonly collection: TombstoneCollection<PlacedKey>;
   /**
    * Gives up a damaged record if every other home holds nothing. Most likely it was a deletion that rotted after the others had
    * collected it, and nobody is left who could tell. Until then the key cannot be read at ALL.
    */
-  readonly giveUpDamaged: (place: PlacedKey) => void;
+  readonly giveUpCorrupt: (place: PlacedKey) => void;
 }
 
 /** Opens what is stored of comparisons and of tombstones. Rejects with EngineError. */
-export async function judgeTombstones(
+export async function checkTombstones(
   { log, layout }: Foundation,
   held: HeldRecords,
   config: Config,
-): Promise<JudgedTombstones> {
+): Promise<CheckedTombstones> {
   const { store, clock, replica } = held;
   const { graceMs } = config.tombstones;
   const { hash64, buckets, placementFor, partitions } = layout;
@@ -64,7 +64,7 @@ export async function judgeTombstones(
   const runningMs = (): number => identity.running.now();
   // A bucket that was deleted and created again, or a node that has become a home, was not part of earlier comparisons.
   await store.comparisons.keepUnder(rulesOf(layout.map));
-  const comparisons = await openComparisonLog(
+  const exchanges = await openExchangeLog(
     {
       store: store.comparisons,
       runningMs,
@@ -74,8 +74,8 @@ export async function judgeTombstones(
     },
     { graceMs },
   );
-  identity.running.atLeast(comparisons.latestMs);
-  const judge = new TombstoneJudge(
+  identity.running.atLeast(exchanges.latestMs);
+  const check = new TombstonePolicy(
     {
       self: layout.self.id,
       hash64,
@@ -83,7 +83,7 @@ export async function judgeTombstones(
       placementFor,
       ownersChange: () => layout.step !== undefined,
       store: tombstones,
-      log: comparisons,
+      log: exchanges,
       isSettled: (actor) => isSettled(layout.map.settled, actor),
       replicaId: identity.replicaId,
       runningMs,
@@ -94,16 +94,16 @@ export async function judgeTombstones(
     { partitions, graceMs },
   );
   return {
-    log: comparisons,
-    judge,
+    log: exchanges,
+    check,
     isHintOutdated: (place, record, receiverMark) =>
       (receiverMark < tombstones.collected(place.partition).mark &&
-        !judge.outlives(place, record, tombstones.collected(place.partition))) ||
+        !check.outlives(place, record, tombstones.collected(place.partition))) ||
       // The hint was kept for the store that this node had before. What this store misses, comparisons bring and not single hints.
       (receiverMark !== 0 && receiverMark < identity.bornMark),
-    handover: new CollectionHandover({
+    handover: new CollectionTransfer({
       store: tombstones,
-      log: comparisons,
+      log: exchanges,
       step: () => layout.step,
       placementFor,
       storedMark: () => identity.storedMark,
@@ -112,8 +112,8 @@ export async function judgeTombstones(
     layoutChanged: (map, before) => {
       // Only new owners reset the comparisons. Otherwise somebody who creates a bucket every day would keep all deletions for ever.
       const areOwnersNew = !hasSameOwners(map, before);
-      if (areOwnersNew) comparisons.layoutChanged(rulesOf(map));
-      judge.layoutChanged({ areOwnersNew });
+      if (areOwnersNew) exchanges.layoutChanged(rulesOf(map));
+      check.layoutChanged({ areOwnersNew });
     },
   };
 }
@@ -130,21 +130,21 @@ export function wireTombstones(
     readonly store: DataStore;
     readonly replica: Replica;
     readonly records: PlacedRecords;
-    readonly judged: JudgedTombstones;
-    /** `isForgettable`: see `TombstoneJudge`. */
-    readonly collectAgreed: (place: PlacedKey, isForgettable: boolean) => Promise<void>;
+    readonly checked: CheckedTombstones;
+    /** `isForgettable`: see `TombstonePolicy`. */
+    readonly collectLinearizable: (place: PlacedKey, isForgettable: boolean) => Promise<void>;
   },
   { tombstones: { graceMs } }: Config,
 ): Tombstones {
-  const { store, replica, records, judged } = parts;
+  const { store, replica, records, checked } = parts;
   const onError = failureTeller(log);
   const runningMs = (): number => store.identity.running.now();
   const collection = new TombstoneCollection<PlacedKey>(
     {
       env,
       index: store.tombstones,
-      judge: judged.judge,
-      log: judged.log,
+      check: checked.check,
+      log: checked.log,
       records: {
         place: (recordKey) => records.place(recordKey),
         readStored: (place) => replica.readDisk(place),
@@ -152,18 +152,18 @@ export function wireTombstones(
         remove: (place) => replica.remove(place, () => true).kind === 'removed',
       },
       runningMs,
-      isHome: ({ partition, bucket }) =>
-        layout.placementFor(bucket.replication).isHome(partition, layout.self.id),
+      isReplica: ({ partition, bucket }) =>
+        layout.placementFor(bucket.replication).isReplica(partition, layout.self.id),
       throttle: background.throttle('comparison'),
-      collectAgreed: (place, record) => parts.collectAgreed(place, judged.judge.isForgettable(place, record)),
+      collectLinearizable: (place, record) => parts.collectLinearizable(place, checked.check.isForgettable(place, record)),
       onError,
     },
     { graceMs },
   );
   return {
-    ...judged,
+    ...checked,
     collection,
-    giveUpDamaged: (place) => void judged.lostRecords.lost(place).catch(onError),
+    giveUpCorrupt: (place) => void checked.lostRecords.lost(place).catch(onError),
   };
 }
 
@@ -174,8 +174,8 @@ function lostRecordsOf(
 ): LostRecords<PlacedKey> {
   return new LostRecords(
     {
-      isDamaged: (place) => replica.isDamaged(place),
-      remove: (place) => replica.removeDamaged(place),
+      isCorrupt: (place) => replica.isCorrupt(place),
+      remove: (place) => replica.removeCorrupt(place),
       index: store.tombstones,
       storedMark: () => store.identity.storedMark,
       hybridMicros: () => clock.now,

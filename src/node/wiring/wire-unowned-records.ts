@@ -4,13 +4,13 @@ import type { PartitionId } from '../../core/identity.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import { dropForeignRecords, type ForeignRecordsDependencies } from '../../reconfiguration/rebalance/unowned-records.ts';
+import { dropUnownedRecords, type UnownedRecordsDependencies } from '../../reconfiguration/rebalance/unowned-records.ts';
 import type { Foundation } from '../foundation.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
-type Owns = ForeignRecordsDependencies['owns'];
+type Owns = UnownedRecordsDependencies['owns'];
 
-export interface ForeignRecords {
+export interface UnownedRecords {
   /** Drops the records that this node does not own by the present map. Rejects with EngineError. */
   readonly drop: (isStopped: () => boolean) => Promise<void>;
   /**
@@ -21,14 +21,14 @@ export interface ForeignRecords {
   readonly dropMissed: (map: ClusterMap) => Promise<boolean>;
 }
 
-export function wireForeignRecords(
+export function wireUnownedRecords(
   { env, layout, keyHash64 }: Foundation,
   { store, trees, recordCache }: ReplicaParts,
-): ForeignRecords {
+): UnownedRecords {
   const nextTurn = (): Promise<void> => new Promise((resolve) => env.timers.endOfTick(resolve));
   const partitionOfKey = (recordKey: Uint8Array): PartitionId =>
     partitionOf(tokenOf(keyHash64, recordKey), layout.partitions);
-  const clear: ForeignRecordsDependencies['clear'] = (partition, replications, names) =>
+  const clear: UnownedRecordsDependencies['clear'] = (partition, replications, names) =>
     trees.emptied(partition, replications, async () => {
       for (const name of names ?? [undefined]) await store.records.clear(partition, name);
     });
@@ -43,7 +43,7 @@ export function wireForeignRecords(
     };
     const { classes } = layout;
     await store.tombstones.forget(isGone, isStopped);
-    await dropForeignRecords({ partitions, classes, owns, clear }, isStopped);
+    await dropUnownedRecords({ partitions, classes, owns, clear }, isStopped);
     // If a later change gives the partition back, it also brings what its owners have promised by then.
     for (const [, { replication }] of classes) {
       for (const partition of store.promises.partitionsOf(replication))
@@ -56,7 +56,7 @@ export function wireForeignRecords(
     drop: (isStopped) => {
       const partitions = Array.from({ length: layout.partitions }, (_, id) => id as PartitionId);
       const owns: Owns = (ownerClass, partition) =>
-        layout.placementFor(ownerClass).isHome(partition, layout.self.id);
+        layout.placementFor(ownerClass).isReplica(partition, layout.self.id);
       return dropAll(partitions, owns, isStopped);
     },
     dropMissed: async (map) => {

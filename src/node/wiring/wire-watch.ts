@@ -19,21 +19,21 @@ import type { KeyOperations } from '../../linearizable/key-operation.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { CallOutcome } from '../../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
-import type { AntiEntropy, EndedComparison } from '../../repair/anti-entropy/anti-entropy.ts';
+import type { AntiEntropy, EndedExchange } from '../../repair/anti-entropy/anti-entropy.ts';
 import { noCounts } from '../../repair/anti-entropy/exchange-run.ts';
 import { EngineError } from '../../storage/engine.ts';
 import { ChangeFeed, type ShowRecord } from '../../watch/change-feed.ts';
-import { answerFollower, type FollowCallsDependencies, waitMsMax } from '../../watch/follow-calls.ts';
+import { serveFollower, type FollowCallsDependencies, waitMsMax } from '../../watch/follow-calls.ts';
 import { FollowedShares, type WatchedLayout } from '../../watch/followed-share.ts';
 import { HeldRecords } from '../../watch/held-records.ts';
 import { SettledChanges } from '../../watch/settled-changes.ts';
-import type { HomeAnswer, WatchDependencies } from '../../watch/watcher.ts';
+import type { ReplicaResponse, WatchDependencies } from '../../watch/watcher.ts';
 import type { Foundation } from '../foundation.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
 const nothing = new Uint8Array(0);
 /** How much later than its time limit a home may answer. */
-const answerMs = 5_000;
+const responseMs = 5_000;
 
 /** This node's changes, in the form in which followers see them. */
 export interface FollowedRecords {
@@ -41,7 +41,7 @@ export interface FollowedRecords {
   readonly watched: WatchedLayout;
   readonly shown: ShowRecord;
   /** See `AntiEntropyWiring`. */
-  readonly onEqual: (ended: EndedComparison, begunAgoMs: number) => void;
+  readonly onEqual: (ended: EndedExchange, begunAgoMs: number) => void;
 }
 
 /** Keeps the log of changes once somebody follows them. */
@@ -82,7 +82,7 @@ export function wireChangeFeed(
     watch,
   );
   layout.onChange(() => feed.layoutChanged());
-  const onEqual = ({ peer: node, replication, place }: EndedComparison, begunAgoMs: number): void => {
+  const onEqual = ({ peer: node, replication, place }: EndedExchange, begunAgoMs: number): void => {
     const begunAtMicros = Math.round(env.clock.wallMicros() - begunAgoMs * 1_000);
     feed.comparedWith(replication, { node, begunAtMicros, place });
   };
@@ -139,7 +139,7 @@ export function wireWatches(
     layout: watched,
     crc32,
     isUp: (node) => peers.isUp(node),
-    ask: (node, question) => (node === self ? askSelf(follow, question) : askPeer(peers, node, question)),
+    ask: (node, query) => (node === self ? askSelf(follow, query) : askPeer(peers, node, query)),
     onGap: () => metrics.watchGaps.add(),
   };
   const clusterId = new TextEncoder().encode(config.cluster.id);
@@ -159,15 +159,15 @@ export function wireWatches(
     calls: {
       followChanges: async (call) => ({
         $case: 'followedChanges',
-        value: await answerFollower(follow, call),
+        value: await serveFollower(follow, call),
       }),
     },
   };
 }
 
-async function askSelf(follow: FollowCallsDependencies, question: FollowChanges): Promise<HomeAnswer> {
+async function askSelf(follow: FollowCallsDependencies, query: FollowChanges): Promise<ReplicaResponse> {
   try {
-    return { kind: 'answer', value: await answerFollower(follow, question) };
+    return { kind: 'answer', value: await serveFollower(follow, query) };
   } catch (error) {
     // Either the store has failed and the node stops, or the bucket has just been deleted.
     if (error instanceof EngineError || error instanceof MalformedError) return { kind: 'unanswered' };
@@ -175,14 +175,14 @@ async function askSelf(follow: FollowCallsDependencies, question: FollowChanges)
   }
 }
 
-function askPeer(peers: Peers, node: NodeId, value: FollowChanges): Promise<HomeAnswer> {
+function askPeer(peers: Peers, node: NodeId, value: FollowChanges): Promise<ReplicaResponse> {
   return new Promise((resolve) => {
-    const answered = (outcome: CallOutcome): void => resolve(answerOf(outcome));
-    peers.link(node).call({ $case: 'followChanges', value }, waitMsMax + answerMs, answered);
+    const responded = (outcome: CallOutcome): void => resolve(responseOf(outcome));
+    peers.link(node).call({ $case: 'followChanges', value }, waitMsMax + responseMs, responded);
   });
 }
 
-function answerOf(outcome: CallOutcome): HomeAnswer {
+function responseOf(outcome: CallOutcome): ReplicaResponse {
   if (outcome.kind !== 'reply') return { kind: 'unanswered' };
   const { reply } = outcome;
   if (reply.$case === 'followedChanges') return { kind: 'answer', value: reply.value };

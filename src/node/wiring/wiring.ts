@@ -15,7 +15,7 @@ import { HotSpots } from '../../core/traffic/hot-spots.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
-import type { StoreRefill } from '../../linearizable/store-rebuild.ts';
+import type { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { type ReplyBody, replicaError } from '../../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
@@ -29,7 +29,7 @@ import { type Foundation, layFoundation } from '../foundation.ts';
 import type { NodeOverrides } from '../node-overrides.ts';
 import { openStore } from '../open-store.ts';
 import { adoptStoredMap } from '../stored-map.ts';
-import { type AntiEntropyParts, answerComparisons, wireAntiEntropy } from './wire-anti-entropy.ts';
+import { type AntiEntropyParts, antiEntropyCalls, wireAntiEntropy } from './wire-anti-entropy.ts';
 import { wireCoordinator } from './wire-coordinator.ts';
 import { wireDroppedBuckets } from './wire-dropped-buckets.ts';
 import { awaitHints, keepHints, replayHints } from './wire-hints.ts';
@@ -40,7 +40,7 @@ import { wirePeers } from './wire-peers.ts';
 import { type ReconfigurationParts, wireReconfiguration } from './wire-reconfiguration.ts';
 import { type ReplicaParts, wireReplica } from './wire-replica.ts';
 import { wireScan } from './wire-scan.ts';
-import { wireStoreRefill } from './wire-store-rebuild.ts';
+import { wireStoreRebuild } from './wire-store-rebuild.ts';
 import { type Tombstones, wireTombstones } from './wire-tombstones.ts';
 import { wireChangeFeed, wireWatches } from './wire-watch.ts';
 
@@ -56,7 +56,7 @@ export interface NodeParts
   readonly peers: Peers;
   readonly replay: HintReplay;
   readonly droppedBuckets: DroppedBuckets;
-  readonly storeRefill: StoreRefill;
+  readonly storeRebuild: StoreRebuild;
   readonly tombstones: Tombstones;
   readonly coordinator: Coordinator;
   readonly keyValue: KeyValueService;
@@ -84,9 +84,9 @@ export async function wireNode(
   const replica = await wireReplica(foundation, store, config, overrides);
   // Made after the links to the owners of keys.
   let linearizable: LinearizableParts | undefined;
-  const collectAgreed = async (place: PlacedKey, isForgettable: boolean): Promise<void> =>
+  const collectLinearizable = async (place: PlacedKey, isForgettable: boolean): Promise<void> =>
     await linearizable?.keyCollection.collect(place, isForgettable);
-  const tombstones = wireTombstones(foundation, { ...replica, collectAgreed }, config);
+  const tombstones = wireTombstones(foundation, { ...replica, collectLinearizable }, config);
   const startedAtMicros = env.clock.wallMicros();
   // Made after the links, which tell it of newer maps.
   let follow: ReconfigurationParts | undefined;
@@ -111,25 +111,25 @@ export async function wireNode(
   );
   const replay = replayHints(foundation, { hints: replica.store.hints, peers, local, coordinator }, config);
   const copyPartitions = wirePartitionCopy(foundation, { replica, peers }, config);
-  const storeRefill = await wireStoreRefill(foundation, replica, {
+  const storeRebuild = await wireStoreRebuild(foundation, replica, {
     copyPartitions,
     comparing: () => antiEntropy,
   });
   const agreeing = wireLinearizable(
     foundation,
-    { replica, peers, storeRefill },
+    { replica, peers, storeRebuild },
     { startedAtMicros, heartbeatMs: config.heartbeat.intervalMs, graceMs: config.tombstones.graceMs },
   );
   linearizable = agreeing;
   const repairs = {
     repairLater: (bucket: Bucket, recordKey: Uint8Array): void =>
       bucket.conflictPolicy === 'linearizable'
-        ? agreeing.keyUpkeep.later(recordKey, bucket.replication)
+        ? agreeing.keyMaintenance.later(recordKey, bucket.replication)
         : coordinator.repairLater(bucket, recordKey),
   };
   const changes = wireChangeFeed(foundation, replica, config);
   const { onEqual } = changes;
-  const comparing = { replica, peers, storeRefill, coordinator: repairs, onEqual };
+  const comparing = { replica, peers, storeRebuild, coordinator: repairs, onEqual };
   const antiEntropy: AntiEntropyParts = wireAntiEntropy(foundation, comparing, config);
   const space = config.storage.engine === 'memory' ? undefined : new DiskSpace(config.storage.path);
   const droppedBuckets = wireDroppedBuckets(foundation, replica, config);
@@ -141,7 +141,7 @@ export async function wireNode(
     copyPartitions,
     hints: awaitHints(foundation, { hints: replica.store.hints, replay }),
     diskFree: () => space?.last?.free ?? 0,
-    isLevel: () => antiEntropy.levelStore.isLevel,
+    isLevel: () => antiEntropy.storeCatchUp.isLevel,
   });
   const reportIncident = incidentsOf(foundation);
   const tokens = new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32);
@@ -160,10 +160,10 @@ export async function wireNode(
     ...watchCalls,
     ...replicaCalls(replica.records),
     ...hints.calls,
-    ...answerComparisons(layout, replica, storeRefill, () => changes.feed.writtenPlace),
+    ...antiEntropyCalls(layout, replica, storeRebuild, () => changes.feed.writtenPlace),
     ...follow.reconfiguration.calls,
     ...partitionCopyCalls(foundation, replica),
-    ...linearizableCalls(foundation, replica, { ...agreeing, storeRefill }, keyValue),
+    ...linearizableCalls(foundation, replica, { ...agreeing, storeRebuild }, keyValue),
     ...scanCalls,
     forwarded: forwardedCall(foundation, keyValue),
   };
@@ -175,7 +175,7 @@ export async function wireNode(
     ...agreeing,
     scans,
     droppedBuckets,
-    storeRefill,
+    storeRebuild,
     startedAtMicros,
     peers,
     replay,

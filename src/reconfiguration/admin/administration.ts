@@ -27,32 +27,32 @@ import type { CopiesLeft } from '../../core/cluster-map/copies-left.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 
 export interface Administration {
-  plan(wish: ChangeWish): Promise<ChangePlan | Refusal>;
+  plan(wish: ChangeWish): Promise<ChangePlan | Rejection>;
   /** `planId`: `ChangePlan.id`. Resolves with the map that begins the change. */
-  apply(planId: string): Promise<DecidedMap | Refusal>;
+  apply(planId: string): Promise<DecidedMap | Rejection>;
   /**
    * `lost`: nodes that nobody has to wait for, because they are down for good. Once the owners have changed (`tidy`), a change
    * cannot be taken back, but it can still end without the lost nodes. A lost node that remains a member can then be replaced.
    */
-  abort(options?: { readonly lost?: readonly NodeId[] }): Promise<DecidedMap | Refusal>;
+  abort(options?: { readonly lost?: readonly NodeId[] }): Promise<DecidedMap | Rejection>;
   /** Every member that is not lost must be up. */
-  recover(wish: RecoveryWish): Promise<RecoveredCluster | Refusal>;
+  recover(wish: RecoveryWish): Promise<RecoveredCluster | Rejection>;
   status(): Promise<ClusterStatus>;
   /** `bucket`: complete, with all defaults filled in. */
-  createBucket(bucket: Bucket): Promise<DecidedMap | Refusal>;
+  createBucket(bucket: Bucket): Promise<DecidedMap | Rejection>;
   /** The bucket is gone for good. Its name becomes free when all members have dropped what they hold of it. */
-  deleteBucket(name: string): Promise<DecidedMap | Refusal>;
-  updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Refusal>;
+  deleteBucket(name: string): Promise<DecidedMap | Rejection>;
+  updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Rejection>;
   /** A revision above all that the partitions of this node have issued. */
   recentRevision(): number;
   /** Makes all later revisions of linearizable keys greater than `revision`. */
-  advanceRevisions(revision: number): Promise<DecidedMap | Refusal>;
+  advanceRevisions(revision: number): Promise<DecidedMap | Rejection>;
   /** Changes who may do what. `keepsAdministering`: see core/access/map-with-access.ts. */
   changeAccess(
     changes: readonly AccessChange[],
     keepsAdministering: (policy: AccessPolicy) => boolean,
     ifMapNumber?: number,
-  ): Promise<DecidedMap | Refusal>;
+  ): Promise<DecidedMap | Rejection>;
 }
 
 /** All changes at once, so that data move only once. A new node itself provides its zone and addresses. */
@@ -99,7 +99,7 @@ export interface RecoveredCluster {
   readonly left: CopiesLeft;
 }
 
-export interface Refusal {
+export interface Rejection {
   readonly kind: 'refused';
   /**
    * `request`: the request is wrong in any state of the cluster. `state`: the cluster must change first. `unreachable`: too few
@@ -128,7 +128,7 @@ export interface MemberStatus {
   readonly member: MapMember;
   /** `coming` and `leaving`: in the change that is under way. */
   readonly role: 'member' | 'coming' | 'leaving';
-  readonly isDecider: boolean;
+  readonly isVoter: boolean;
   /** The member's progress. `undefined`: it did not answer. */
   readonly progress: ChangeProgress | undefined;
 }
@@ -141,6 +141,6 @@ export interface ObservedChange {
   readonly durationMs: number;
 }
 
-export function refused(cause: Refusal['cause'], reason: string): Refusal {
+export function rejected(cause: Rejection['cause'], reason: string): Rejection {
   return { kind: 'refused', cause, reason };
 }

@@ -32,8 +32,8 @@ import {
   type MemberStatus,
   type RecoveredCluster,
   type RecoveryWish,
-  type Refusal,
-  refused,
+  type Rejection,
+  rejected,
 } from './administration.ts';
 import { recoverCluster } from './cluster-recovery.ts';
 import type { MemberReports } from '../member-reports.ts';
@@ -55,9 +55,9 @@ export interface AdministrationDependencies {
   /** Nodes that wait to be added, with their own descriptions. */
   readonly waiting: () => readonly MapMember[];
   /** The greeting of another member's present process. `undefined`: it is not up. */
-  readonly greetingOf: (node: NodeId) => Hello | undefined;
+  readonly handshakeOf: (node: NodeId) => Hello | undefined;
   /** Whether a member answers now, on a new connection if there is none. */
-  readonly answers: (node: NodeId) => Promise<boolean>;
+  readonly responses: (node: NodeId) => Promise<boolean>;
   /** The replica id of the last known store of a member, even if the member is down. */
   readonly lastStoreOf: (node: NodeId) => number | undefined;
 }
@@ -72,7 +72,7 @@ export class ClusterAdministration implements Administration {
     this.#deps = dependencies;
   }
 
-  async plan(wish: ChangeWish): Promise<ChangePlan | Refusal> {
+  async plan(wish: ChangeWish): Promise<ChangePlan | Rejection> {
     const { layout, plans } = this.#deps;
     const { map } = layout;
     const request = this.#requestOf(wish);
@@ -86,22 +86,22 @@ export class ClusterAdministration implements Administration {
 
   /** Notes about unreachable nodes that leave. They have to hand over what they hold, so the change waits for them. */
   #awayNotes({ remove = [], replace = [], lost = [] }: ChangeWish): readonly string[] {
-    const { layout, greetingOf } = this.#deps;
+    const { layout, handshakeOf } = this.#deps;
     const leaving = [...remove, ...replace.map(([node]) => node)];
     return leaving
-      .filter((node) => node !== layout.self.id && !lost.includes(node) && greetingOf(node) === undefined)
+      .filter((node) => node !== layout.self.id && !lost.includes(node) && handshakeOf(node) === undefined)
       .map(
         (node) =>
           `${node} does not answer, and the change will wait for it: if it never comes back, add --lost ${node}`,
       );
   }
 
-  async apply(planId: string): Promise<DecidedMap | Refusal> {
+  async apply(planId: string): Promise<DecidedMap | Rejection> {
     const { layout, plans } = this.#deps;
     const { map } = layout;
     const plan = plans.find(planId, map);
     if (plan === undefined) {
-      return refused(
+      return rejected(
         'request',
         `no plan ${planId} is known here: a new plan reaches the other nodes after some seconds. Try again, or plan anew`,
       );
@@ -110,7 +110,7 @@ export class ClusterAdministration implements Administration {
       const reason =
         `plan ${planId} was applied already, or another change came first: it was made for map ${plan.mapNumber}, and the cluster has map ${map.number}. ` +
         'Check "kindred cluster status", and plan again only if the change is still needed';
-      return refused('state', reason);
+      return rejected('state', reason);
     }
     const planned = planChange(layout.locatedMap, plan.request, layout.hash64);
     if (planned.kind === 'refused') return planned;
@@ -122,18 +122,18 @@ export class ClusterAdministration implements Administration {
     return this.#decide(beginChange(map, planned.next, { nodes: lost, stores }));
   }
 
-  async abort({ lost = [] }: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Refusal> {
+  async abort({ lost = [] }: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Rejection> {
     const { map } = this.#deps.layout;
     const { change } = map;
-    if (change === undefined) return refused('state', 'no change is under way');
+    if (change === undefined) return rejected('state', 'no change is under way');
     if (change.step === 'tidy' && lost.length === 0) {
       const reason =
         'the owners have changed already, or the change is being taken back: wait for its end, and plan what is still to change';
-      return refused('state', reason);
+      return rejected('state', reason);
     }
     const members = membersOf(map);
     for (const node of lost) {
-      if (!members.some(({ id }) => id === node)) return refused('request', `${node} is no member`);
+      if (!members.some(({ id }) => id === node)) return rejected('request', `${node} is no member`);
     }
     // A member that stays may come back with its data.
     const leaving = lost.filter((node) => map.present.members.every(({ id }) => id !== node));
@@ -141,7 +141,7 @@ export class ClusterAdministration implements Administration {
     return this.#alive(lost) ?? this.#decide(abortChange(map, { nodes: lost, stores }));
   }
 
-  recover(wish: RecoveryWish): Promise<RecoveredCluster | Refusal> {
+  recover(wish: RecoveryWish): Promise<RecoveredCluster | Rejection> {
     const storesOf = (nodes: readonly NodeId[]): readonly number[] => this.#storesOf(nodes);
     return recoverCluster({ ...this.#deps, store: this.#deps.identity.replicaId, storesOf }, wish);
   }
@@ -149,7 +149,7 @@ export class ClusterAdministration implements Administration {
   async status(): Promise<ClusterStatus> {
     const { layout, reports, observer, waiting } = this.#deps;
     const map = layout.locatedMap;
-    const answers = await reports.ask(map);
+    const responses = await reports.ask(map);
     const present = new Set(map.present.members.map(({ id }) => id));
     const other = new Set((map.change?.other ?? map.present).members.map(({ id }) => id));
     const isFormer = map.change?.step === 'tidy';
@@ -159,16 +159,16 @@ export class ClusterAdministration implements Administration {
     };
     // A member that has not taken the map yet reports about the change before.
     const progressOf = (id: NodeId): ChangeProgress | undefined => {
-      const answer = answers.get(id);
-      return answer !== undefined && answer.number >= map.number ? answer : undefined;
+      const response = responses.get(id);
+      return response !== undefined && response.number >= map.number ? response : undefined;
     };
-    const step = map.change && nextStepOf(map, { reports: answers, awayMs: reports.awayMs });
+    const step = map.change && nextStepOf(map, { reports: responses, awayMs: reports.awayMs });
     return {
       map,
       members: membersOf(map).map((member) => ({
         member,
         role: roleOf(member.id),
-        isDecider: map.deciders.some(({ node }) => node === member.id),
+        isVoter: map.deciders.some(({ node }) => node === member.id),
         progress: progressOf(member.id),
       })),
       waiting: waiting(),
@@ -177,15 +177,15 @@ export class ClusterAdministration implements Administration {
     };
   }
 
-  createBucket(bucket: Bucket): Promise<DecidedMap | Refusal> {
+  createBucket(bucket: Bucket): Promise<DecidedMap | Rejection> {
     return this.#changeMap((map) => addBucket(map, bucket));
   }
 
-  updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Refusal> {
+  updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Rejection> {
     return this.#changeMap((map) => changeBucket(map, name, settings));
   }
 
-  deleteBucket(name: string): Promise<DecidedMap | Refusal> {
+  deleteBucket(name: string): Promise<DecidedMap | Rejection> {
     return this.#changeMap((map) => deleteBucket(map, name, this.recentRevision(), this.#deps.wallMicros()));
   }
 
@@ -194,7 +194,7 @@ export class ClusterAdministration implements Administration {
     return revisionFloor(Math.max(layout.map.roundsFrom ?? 0, highestRound()));
   }
 
-  advanceRevisions(revision: number): Promise<DecidedMap | Refusal> {
+  advanceRevisions(revision: number): Promise<DecidedMap | Rejection> {
     const nowMicros = this.#deps.wallMicros();
     return this.#changeMap((map) => advanceRevisions(map, revision, nowMicros));
   }
@@ -203,14 +203,14 @@ export class ClusterAdministration implements Administration {
     changes: readonly AccessChange[],
     keepsAdministering: (policy: AccessPolicy) => boolean,
     ifMapNumber?: number,
-  ): Promise<DecidedMap | Refusal> {
+  ): Promise<DecidedMap | Rejection> {
     return this.#changeMap((map) => mapWithAccess(map, changes, keepsAdministering, ifMapNumber));
   }
 
-  async #changeMap(change: (map: ClusterMap) => BucketChange): Promise<DecidedMap | Refusal> {
-    let outcome: DecidedMap | Refusal | undefined;
+  async #changeMap(change: (map: ClusterMap) => BucketChange): Promise<DecidedMap | Rejection> {
+    let outcome: DecidedMap | Rejection | undefined;
     /** An attempt that may have been decided after all. */
-    let open: Refusal | undefined;
+    let open: Rejection | undefined;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const { map } = this.#deps.layout;
       const changed = change(map);
@@ -222,64 +222,64 @@ export class ClusterAdministration implements Administration {
       // Another map was decided instead.
       if (outcome.kind === 'decided' || this.#deps.layout.map === map) return outcome;
     }
-    return outcome ?? refused('unreachable', 'other changes came first: try again');
+    return outcome ?? rejected('unreachable', 'other changes came first: try again');
   }
 
-  async #decide(draft: MapDraft): Promise<DecidedMap | Refusal> {
-    const refusal = this.#membersProblem(draft);
-    if (refusal !== undefined) return refusal;
+  async #decide(draft: MapDraft): Promise<DecidedMap | Rejection> {
+    const rejection = this.#membersProblem(draft);
+    if (rejection !== undefined) return rejection;
     const outcome = await this.#deps.next.decide(draft);
     if (outcome.kind === 'undecided') {
       const { mayFollow, reason } = outcome;
       const then = mayFollow
         ? 'It may still happen: look at the status before you try again'
         : 'Nothing has changed: try again';
-      const { layout, identity, greetingOf } = this.#deps;
+      const { layout, identity, handshakeOf } = this.#deps;
       const recovery = clusterRecoveryAdvice(layout.map, (node) =>
-        node === layout.self.id ? identity.replicaId : greetingOf(node)?.replicaId,
+        node === layout.self.id ? identity.replicaId : handshakeOf(node)?.replicaId,
       );
-      const refusal = refused(
+      const rejection = rejected(
         'unreachable',
         `the change was not decided, because ${reason}. ${recovery ?? then}`,
       );
-      return mayFollow ? { ...refusal, mayFollow } : refusal;
+      return mayFollow ? { ...rejection, mayFollow } : rejection;
     }
     if (outcome.isOwn) return { kind: 'decided', map: outcome.map };
-    return refused('state', 'another change was decided first: look at the status, and plan again');
+    return rejected('state', 'another change was decided first: look at the status, and plan again');
   }
 
   /** A member with an earlier release would continue to serve by its configuration file. */
-  #membersProblem(draft: MapDraft): Refusal | undefined {
+  #membersProblem(draft: MapDraft): Rejection | undefined {
     const { change } = draft;
-    const { layout, greetingOf, identity } = this.#deps;
+    const { layout, handshakeOf, identity } = this.#deps;
     const { map, self } = layout;
     const members = membersOf(map).map(({ id }) => id);
     if (!members.includes(self.id))
-      return refused('state', `${self.id} is no member any more: ask another node`);
+      return rejected('state', `${self.id} is no member any more: ask another node`);
     const needed = members.filter((id) => id !== self.id && !change?.without?.includes(id));
     for (const id of needed) {
-      const greeting = greetingOf(id);
+      const handshake = handshakeOf(id);
       const format = formatOfMap(draft);
-      if (greeting !== undefined && newestFormatOf(greeting) < format) {
+      if (handshake !== undefined && newestFormatOf(handshake) < format) {
         const what = format === 2 ? 'cluster maps' : 'such changes';
-        const reason = `${id} runs ${greeting.softwareVersion}, which does not know ${what}: upgrade it first`;
-        return refused('state', reason);
+        const reason = `${id} runs ${handshake.softwareVersion}, which does not know ${what}: upgrade it first`;
+        return rejected('state', reason);
       }
       // It may run a release that could not come back afterwards.
-      if (greeting === undefined && (map.number === 1 || format > identity.format)) {
+      if (handshake === undefined && (map.number === 1 || format > identity.format)) {
         const reason = `${id} is not up, and the first change of this kind needs every member: start it, or replace it as a lost one`;
-        return refused('state', reason);
+        return rejected('state', reason);
       }
     }
     if (map.number > 1 || needed.length + 1 >= quorumOf(members.length)) return undefined;
-    return refused(
+    return rejected(
       'state',
       `the first change needs more than half of the ${members.length} members: start the others`,
     );
   }
 
   /** The request, completed with what the new nodes say about themselves. */
-  #requestOf({ add = [], replace = [], ...rest }: ChangeWish): ChangeRequest | Refusal {
+  #requestOf({ add = [], replace = [], ...rest }: ChangeWish): ChangeRequest | Rejection {
     const waiting = new Map(this.#deps.waiting().map((node) => [node.id, memberOf(node)]));
     const missing = [...add, ...replace.map(([, by]) => by)].find((node) => !waiting.has(node));
     if (missing !== undefined) {
@@ -287,11 +287,11 @@ export class ClusterAdministration implements Administration {
       const isMember = members.some(({ id }) => id === missing);
       const done = replace.find(([old, by]) => by === missing && !members.some(({ id }) => id === old));
       if (isMember && done !== undefined)
-        return refused('request', `${missing} has replaced ${done[0]} already: there is nothing to do`);
+        return rejected('request', `${missing} has replaced ${done[0]} already: there is nothing to do`);
       const reason = isMember
         ? `${missing} is a member already: start the new node under another id`
         : `${missing} does not wait to be added${whoWaits([...waiting.keys()])}: start it with --join and the address of a member`;
-      return refused('request', reason);
+      return rejected('request', reason);
     }
     const find = (node: NodeId): MapMember => waiting.get(node) as MapMember;
     return (
@@ -304,11 +304,11 @@ export class ClusterAdministration implements Administration {
   }
 
   /** Why one of these nodes is not lost. */
-  #alive(lost: readonly NodeId[]): Refusal | undefined {
-    const { layout, greetingOf } = this.#deps;
-    const alive = lost.find((node) => node === layout.self.id || greetingOf(node) !== undefined);
+  #alive(lost: readonly NodeId[]): Rejection | undefined {
+    const { layout, handshakeOf } = this.#deps;
+    const alive = lost.find((node) => node === layout.self.id || handshakeOf(node) !== undefined);
     if (alive === undefined) return undefined;
-    return refused(
+    return rejected(
       'state',
       `${alive} is up, so it is not lost. Is the name right? A node that is up hands over what it holds: leave out --lost`,
     );
@@ -316,9 +316,9 @@ export class ClusterAdministration implements Administration {
 
   #storesOf(nodes: readonly NodeId[]): readonly number[] {
     const { layout, lastStoreOf } = this.#deps;
-    const decider = (node: NodeId): number | undefined =>
+    const voter = (node: NodeId): number | undefined =>
       layout.map.deciders.find((one) => one.node === node)?.store;
-    return nodes.flatMap((node) => lastStoreOf(node) ?? decider(node) ?? []);
+    return nodes.flatMap((node) => lastStoreOf(node) ?? voter(node) ?? []);
   }
 }
 

@@ -4,7 +4,7 @@ import { nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import { replicaError } from '../../peer-link/peer-calls.ts';
-import type { DecidedMap, RecoveredCluster, Refusal } from './administration.ts';
+import type { DecidedMap, RecoveredCluster, Rejection } from './administration.ts';
 
 /** Members that have map 2. */
 async function start(ids: string): Promise<ReconfiguringCluster> {
@@ -13,7 +13,7 @@ async function start(ids: string): Promise<ReconfiguringCluster> {
   return cluster;
 }
 
-function addBucket(cluster: ReconfiguringCluster, at: string, name: string): Promise<DecidedMap | Refusal> {
+function addBucket(cluster: ReconfiguringCluster, at: string, name: string): Promise<DecidedMap | Rejection> {
   const { layout, reconfiguration } = cluster.member(at);
   const bucket = { ...(layout.buckets.get('default') as Bucket), name };
   return cluster.outcomeOf(reconfiguration.administration.createBucket(bucket));
@@ -24,7 +24,7 @@ function recover(
   at: string,
   lost: string,
   confirm = 'blue',
-): Promise<RecoveredCluster | Refusal> {
+): Promise<RecoveredCluster | Rejection> {
   const { administration } = cluster.member(at).reconfiguration;
   const nodes = lost.split(' ').filter(Boolean).map(nodeId);
   return cluster.outcomeOf(administration.recover({ lost: nodes, confirm }));
@@ -53,27 +53,27 @@ test('a survivor recovers the cluster, and a lost node that comes back finds its
 
 test('what is no case for a recovery is refused, and the refusal says what to do', async () => {
   const cluster = await start('n1 n2 n3 n4');
-  const refusal = async (lost: string, confirm?: string): Promise<string> => {
+  const rejection = async (lost: string, confirm?: string): Promise<string> => {
     const outcome = await recover(cluster, 'n4', lost, confirm);
     return outcome.kind === 'refused' ? outcome.reason : '';
   };
-  expect(await refusal('', 'green')).toContain('add --confirm blue');
-  expect(await refusal('')).toContain('there is nothing to recover');
+  expect(await rejection('', 'green')).toContain('add --confirm blue');
+  expect(await rejection('')).toContain('there is nothing to recover');
   setUp(cluster, 'n1', false);
-  expect(await refusal('n1')).toContain('kindred cluster plan --replace n1=<new node> --lost n1');
+  expect(await rejection('n1')).toContain('kindred cluster plan --replace n1=<new node> --lost n1');
   setUp(cluster, 'n2', false);
-  expect(await refusal('n1 n9')).toBe('n9 is no member: members are n1, n2, n3, n4');
-  expect(await refusal('n1 n4')).toContain('n4 is the node that you ask');
-  expect(await refusal('n1 n3')).toContain('n3 is up');
-  expect(await refusal('n1')).toBe('n2 cannot be reached: start it, or name it with --lost as well');
+  expect(await rejection('n1 n9')).toBe('n9 is no member: members are n1, n2, n3, n4');
+  expect(await rejection('n1 n4')).toContain('n4 is the node that you ask');
+  expect(await rejection('n1 n3')).toContain('n3 is up');
+  expect(await rejection('n1')).toBe('n2 cannot be reached: start it, or name it with --lost as well');
   cluster.member('n3').release = { softwareVersion: '0.1.0', newestStorageFormat: 3 };
-  expect(await refusal('n1 n2')).toContain('n3 runs 0.1.0, which cannot recover a cluster: upgrade it first');
+  expect(await rejection('n1 n2')).toContain('n3 runs 0.1.0, which cannot recover a cluster: upgrade it first');
 });
 
 test('a node that answers is not lost, although nothing was heard of it lately', async () => {
   const cluster = await start('n1 n2 n3');
   setUp(cluster, 'n1 n2', false);
-  cluster.member('n2').answers = true;
+  cluster.member('n2').responses = true;
   expect(await recover(cluster, 'n3', 'n1 n2')).toMatchObject({
     reason: 'n2 is up, so it is not lost: leave it out, or stop it first',
   });

@@ -11,16 +11,16 @@ import { recoveredMap } from '../../core/cluster-map/recovered-map.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
-import { type RecoveredCluster, type RecoveryWish, type Refusal, refused } from './administration.ts';
+import { type RecoveredCluster, type RecoveryWish, type Rejection, rejected } from './administration.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
 
 export interface RecoveryDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'hash64'>;
   readonly next: Pick<NextMap, 'decide' | 'tell'>;
   /** The greeting of another member's present process. `undefined`: it is not up. */
-  readonly greetingOf: (node: NodeId) => Hello | undefined;
+  readonly handshakeOf: (node: NodeId) => Hello | undefined;
   /** Whether a member answers now, on a new connection if there is none. */
-  readonly answers: (node: NodeId) => Promise<boolean>;
+  readonly responses: (node: NodeId) => Promise<boolean>;
   /** The replica id of this node's store. */
   readonly store: number;
   /** The replica ids of the known stores of these members. */
@@ -33,11 +33,11 @@ const knownSinceFormat = 4;
 export async function recoverCluster(
   deps: RecoveryDependencies,
   { lost = [], confirm }: RecoveryWish,
-): Promise<RecoveredCluster | Refusal> {
+): Promise<RecoveredCluster | Rejection> {
   const { layout, next, storesOf } = deps;
   const { clusterId } = layout.map;
   if (confirm !== clusterId)
-    return refused('request', `this is the cluster ${clusterId}: if you mean it, add --confirm ${clusterId}`);
+    return rejected('request', `this is the cluster ${clusterId}: if you mean it, add --confirm ${clusterId}`);
   const problem = await levelSurvivors(deps, lost);
   if (problem !== undefined) return problem;
   const forgetful = forgetfulVoters(deps, layout.map, lost);
@@ -48,9 +48,9 @@ export async function recoverCluster(
   if (map.number === draft.number && map.lost.join() === draft.lost.join())
     return { kind: 'recovered', map, left: copiesLeft(map, lost, layout.hash64) };
   if (outcome.kind === 'decided')
-    return refused('state', 'another change was decided first: look at the status');
+    return rejected('state', 'another change was decided first: look at the status');
   const then = outcome.mayFollow ? 'It may still happen' : 'Nothing has changed';
-  return refused(
+  return rejected(
     'unreachable',
     `the cluster was not recovered, because ${outcome.reason}. ${then}: try again`,
   );
@@ -60,7 +60,7 @@ export async function recoverCluster(
 async function levelSurvivors(
   deps: RecoveryDependencies,
   lost: readonly NodeId[],
-): Promise<Refusal | undefined> {
+): Promise<Rejection | undefined> {
   const { layout, next } = deps;
   for (;;) {
     const { map } = layout;
@@ -68,12 +68,12 @@ async function levelSurvivors(
     if (problem !== undefined) return problem;
     // If most owners of some linearizable keys have forgotten them, an operator has to accept that.
     const isForgotten = forgetfulVoters(deps, map, lost).length > 1;
-    if (canDecide(deps, map, lost) && !isForgotten) return refused('state', adviceFor(lost));
+    if (canDecide(deps, map, lost) && !isForgotten) return rejected('state', adviceFor(lost));
     const missing = survivorsProblem(deps, map, lost);
     if (missing !== undefined) return missing;
     // A recovery cannot be taken back, and this node may only have lost its connections a moment ago.
-    const answering = await Promise.all(lost.map(deps.answers));
-    const alive = lost.find((_, at) => answering[at]);
+    const responding = await Promise.all(lost.map(deps.responses));
+    const alive = lost.find((_, at) => responding[at]);
     if (alive !== undefined) return notLost(alive);
     const survivors = membersOf(map)
       .map(({ id }) => id)
@@ -83,46 +83,46 @@ async function levelSurvivors(
     if (layout.map !== map) continue;
     const behind = survivors.find((id) => !level.includes(id));
     if (behind === undefined) return undefined;
-    return refused('unreachable', `${behind} does not answer at this moment: try again`);
+    return rejected('unreachable', `${behind} does not answer at this moment: try again`);
   }
 }
 
 /** Why these members are not lost, as far as this node knows. */
 function lostProblem(
-  { layout: { self }, greetingOf }: RecoveryDependencies,
+  { layout: { self }, handshakeOf }: RecoveryDependencies,
   map: ClusterMap,
   lost: readonly NodeId[],
-): Refusal | undefined {
+): Rejection | undefined {
   const members = membersOf(map).map(({ id }) => id);
   if (!members.includes(self.id))
-    return refused('state', `${self.id} is no member any more: ask another node`);
+    return rejected('state', `${self.id} is no member any more: ask another node`);
   const stranger = lost.find((id) => !members.includes(id));
   if (stranger !== undefined)
-    return refused('request', `${stranger} is no member: members are ${members.join(', ')}`);
+    return rejected('request', `${stranger} is no member: members are ${members.join(', ')}`);
   if (lost.includes(self.id))
-    return refused('request', `${self.id} is the node that you ask, so it is not lost: name only the others`);
-  const alive = lost.find((id) => greetingOf(id) !== undefined);
+    return rejected('request', `${self.id} is the node that you ask, so it is not lost: name only the others`);
+  const alive = lost.find((id) => handshakeOf(id) !== undefined);
   return alive && notLost(alive);
 }
 
-function notLost(node: NodeId): Refusal {
-  return refused('state', `${node} is up, so it is not lost: leave it out, or stop it first`);
+function notLost(node: NodeId): Rejection {
+  return rejected('state', `${node} is up, so it is not lost: leave it out, or stop it first`);
 }
 
 /** Why one of the others cannot vote. */
 function survivorsProblem(
-  { layout: { self }, greetingOf }: RecoveryDependencies,
+  { layout: { self }, handshakeOf }: RecoveryDependencies,
   map: ClusterMap,
   lost: readonly NodeId[],
-): Refusal | undefined {
+): Rejection | undefined {
   for (const { id } of membersOf(map)) {
     if (id === self.id || lost.includes(id)) continue;
-    const greeting = greetingOf(id);
-    if (greeting === undefined)
-      return refused('state', `${id} cannot be reached: start it, or name it with --lost as well`);
-    if (newestFormatOf(greeting) < knownSinceFormat) {
-      const { softwareVersion } = greeting;
-      return refused(
+    const handshake = handshakeOf(id);
+    if (handshake === undefined)
+      return rejected('state', `${id} cannot be reached: start it, or name it with --lost as well`);
+    if (newestFormatOf(handshake) < knownSinceFormat) {
+      const { softwareVersion } = handshake;
+      return rejected(
         'state',
         `${id} runs ${softwareVersion}, which cannot recover a cluster: upgrade it first`,
       );
@@ -133,13 +133,13 @@ function survivorsProblem(
 
 /** Whether enough deciders are up with the stores that they had. */
 function canDecide(
-  { layout: { self }, store: own, greetingOf }: RecoveryDependencies,
+  { layout: { self }, store: own, handshakeOf }: RecoveryDependencies,
   map: ClusterMap,
   lost: readonly NodeId[],
 ): boolean {
   const { voters, needed } = electorateOf(map, lost);
   const able = voters.filter(({ node, store }) => {
-    const present = node === self.id ? own : greetingOf(node)?.replicaId;
+    const present = node === self.id ? own : handshakeOf(node)?.replicaId;
     return present !== undefined && (store ?? present) === present;
   });
   return able.length >= needed;
@@ -147,13 +147,13 @@ function canDecide(
 
 /** Survivors whose present stores are not those that vote for them on linearizable keys. */
 function forgetfulVoters(
-  { layout: { self }, store: own, greetingOf }: RecoveryDependencies,
+  { layout: { self }, store: own, handshakeOf }: RecoveryDependencies,
   { voters = [] }: ClusterMap,
   lost: readonly NodeId[],
 ): readonly NodeId[] {
   return voters
     .filter(({ node, store, isGivenUp }) => {
-      const present = node === self.id ? own : greetingOf(node)?.replicaId;
+      const present = node === self.id ? own : handshakeOf(node)?.replicaId;
       return !lost.includes(node) && isGivenUp !== true && present !== undefined && present !== store;
     })
     .map(({ node }) => node);

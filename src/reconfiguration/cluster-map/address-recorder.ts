@@ -15,7 +15,7 @@ export interface AddressRecorderDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'others' | 'member' | 'isMember'>;
   readonly next: Pick<NextMap, 'decide'>;
   /** The handshake of another member's current process. `undefined`: it is not up. */
-  readonly greetingOf: (node: NodeId) => Hello | undefined;
+  readonly handshakeOf: (node: NodeId) => Hello | undefined;
 }
 
 /** The pause after a proposal that found no quorum. */
@@ -31,14 +31,14 @@ export class AddressRecorder {
 
   /** Proposes a map if a member is up at another address than the map says. Rejects if this node's disk fails. */
   async record(): Promise<void> {
-    const { layout, next, greetingOf, monotonicMs } = this.#deps;
+    const { layout, next, handshakeOf, monotonicMs } = this.#deps;
     const { map, self } = layout;
     // Map 1 is the configuration file, and a second map would make the cluster ignore that file.
     if (map.number === 1 || !layout.isMember(self.id) || monotonicMs() < this.#notBeforeMs) return;
     // Only the first member that is able to do so proposes, so that members with different views do not undo each other's maps.
-    if (layout.others.some(({ id }) => id < self.id && greetingOf(id)?.address !== undefined)) return;
+    if (layout.others.some(({ id }) => id < self.id && handshakeOf(id)?.address !== undefined)) return;
     const moved = mapAt(map, ({ id }) =>
-      id === self.id || greetingOf(id) !== undefined ? layout.member(id) : undefined,
+      id === self.id || handshakeOf(id) !== undefined ? layout.member(id) : undefined,
     );
     if (moved === map) return;
     const outcome = await next.decide(followedBy(moved, {}));

@@ -38,7 +38,7 @@ beforeEach(() => {
   keeper = new MapKeeper({
     layout,
     identity,
-    greetingOf: () => undefined,
+    handshakeOf: () => undefined,
     prepare: (map) => void prepared.push(map.number),
     onFormatRaised: (format) => raised.push(format),
   });
@@ -79,7 +79,7 @@ test('what may not be here under the map that is taken is dropped first, and no 
       void own.take(mapWith(3));
     },
     dropDeleted: async ({ number }) => void dropped.push([number, layout.serving]),
-    greetingOf: () => undefined,
+    handshakeOf: () => undefined,
     onFormatRaised: () => {},
   });
   await own.take(mapWith(2));

@@ -14,7 +14,7 @@ import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import { MapVoter, type MapVoterDependencies } from './map-voter.ts';
 
-export interface MapKeeperDependencies extends Pick<MapVoterDependencies, 'greetingOf'> {
+export interface MapKeeperDependencies extends Pick<MapVoterDependencies, 'handshakeOf'> {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'holdCalls' | 'adopt'>;
   readonly identity: Pick<
     IdentityStore,
@@ -39,10 +39,10 @@ export class MapKeeper {
 
   constructor(dependencies: MapKeeperDependencies) {
     this.#deps = dependencies;
-    const { layout, identity, greetingOf } = dependencies;
+    const { layout, identity, handshakeOf } = dependencies;
     this.#newest = layout.map;
     this.#format = identity.format;
-    this.voter = new MapVoter({ self: layout.self.id, identity, greetingOf, map: () => layout.map });
+    this.voter = new MapVoter({ self: layout.self.id, identity, handshakeOf, map: () => layout.map });
   }
 
   /**

@@ -7,7 +7,7 @@ import { type ClusterMap, decodeMap, encodeMap } from '../../core/cluster-map/cl
 import type { Env } from '../../env/env.ts';
 import type { MapVote } from '../../gen/kindred/peer/v1/peer.ts';
 import type { MapVoter } from './map-voter.ts';
-import type { Answer, MemberCalls } from '../member-calls.ts';
+import type { Response, MemberCalls } from '../member-calls.ts';
 
 /** The map that was decided need not be the one that was proposed. */
 export type ProposalOutcome =
@@ -125,23 +125,23 @@ class BallotRound {
   async #ask(voter: Voter): Promise<ClusterMap | undefined> {
     const { step, ballot } = this.#count;
     const call = { number: this.#number, ballot, map: step.kind === 'prepare' ? '' : step.map };
-    let answer = await this.#calls.voteOnMap(voter.node, call);
-    if (answer.kind === 'answer' && isBehind(answer.value) && this.#present.number > 1) {
+    let response = await this.#calls.voteOnMap(voter.node, call);
+    if (response.kind === 'answer' && isBehind(response.value) && this.#present.number > 1) {
       // The voter may have missed the present map.
       await this.#calls.tellMap(voter.node, encodeMap(this.#present));
-      answer = await this.#calls.voteOnMap(voter.node, call);
+      response = await this.#calls.voteOnMap(voter.node, call);
     }
-    if (answer.kind === 'answer' && answer.value.map !== '') return mapOf(answer.value.map);
-    this.#hear(voter, step.kind, answer);
+    if (response.kind === 'answer' && response.value.map !== '') return mapOf(response.value.map);
+    this.#hear(voter, step.kind, response);
     return undefined;
   }
 
-  #hear({ node, store }: Voter, asked: 'prepare' | 'accept' | 'decided', answer: Answer<MapVote>): void {
-    if (answer.kind === 'none') {
-      this.#problems.set(node, answer.problem);
+  #hear({ node, store }: Voter, asked: 'prepare' | 'accept' | 'decided', response: Response<MapVote>): void {
+    if (response.kind === 'none') {
+      this.#problems.set(node, response.problem);
       return;
     }
-    const { granted, promised, acceptedBallot, accepted, store: voting } = answer.value;
+    const { granted, promised, acceptedBallot, accepted, store: voting } = response.value;
     this.heard = Math.max(this.heard, promised);
     this.#problems.delete(node);
     if (store !== undefined && voting !== store) {

@@ -28,7 +28,7 @@ export interface MapVoterDependencies {
   /** The newest map that this node has stored. */
   readonly map: () => ClusterMap;
   /** The greeting of another member's present process. `undefined`: it is not up. */
-  readonly greetingOf: (node: NodeId) => Pick<Hello, 'replicaId'> | undefined;
+  readonly handshakeOf: (node: NodeId) => Pick<Hello, 'replicaId'> | undefined;
 }
 
 export class MapVoter {
@@ -51,10 +51,10 @@ export class MapVoter {
 
   /** Why this node must not accept a map that recovers the cluster: a member that the map declares lost is alive. */
   objectionTo(proposed: ClusterMap): string | undefined {
-    const { self, identity, greetingOf, map } = this.#deps;
+    const { self, identity, handshakeOf, map } = this.#deps;
     if (proposed.number !== recoveredNumber(map().number)) return undefined;
     const storeOf = (node: NodeId): number =>
-      (node === self ? identity.replicaId : greetingOf(node)?.replicaId) ?? 0;
+      (node === self ? identity.replicaId : handshakeOf(node)?.replicaId) ?? 0;
     const alive = membersOf(proposed).find(({ id }) => proposed.lost.includes(storeOf(id)));
     return (
       alive && `${alive.id} is up, and a recovery declares it lost: stop it first, and name it with --lost`
@@ -66,11 +66,11 @@ export class MapVoter {
     const { self, identity } = this.#deps;
     const map = this.#deps.map();
     const store = identity.replicaId;
-    const refusal = { granted: false, store, promised: 0, acceptedBallot: 0, accepted: '', map: '' };
-    if (map.number >= number) return { ...refusal, map: encodeMap(map) };
+    const rejection = { granted: false, store, promised: 0, acceptedBallot: 0, accepted: '', map: '' };
+    if (map.number >= number) return { ...rejection, map: encodeMap(map) };
     // A node that is further behind cannot know who may vote. The proposer then sends the map and asks again.
     const isNext = number === map.number + 1 && mayVote(electorateOf(map), self, store);
-    if (!isNext && number !== recoveredNumber(map.number)) return refusal;
+    if (!isNext && number !== recoveredNumber(map.number)) return rejection;
     const before = votesOn(number, this.#votes);
     const vote = proposed === '' ? prepare(before, ballot) : accept(before, ballot, proposed);
     await this.#store(vote);

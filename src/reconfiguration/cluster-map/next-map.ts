@@ -1,11 +1,11 @@
 /** Produces the next cluster map: names its deciders, has it decided, takes it and sends it to the members. */
 
-import { chooseDeciders, electorateOf, survivorsOf } from '../../core/cluster-map/paxos/voters.ts';
+import { chooseVoters, electorateOf, survivorsOf } from '../../core/cluster-map/paxos/voters.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { MapDraft } from '../../core/cluster-map/change-steps.ts';
 import {
   type ClusterMap,
-  type Decider,
+  type VoterEntry,
   decodeMap,
   encodeMap,
   type MapMember,
@@ -27,7 +27,7 @@ export interface NextMapDependencies {
   /** The replica id of this node's store. */
   readonly store: number;
   /** The greeting of another member's present process. `undefined`: it is not up. */
-  readonly greetingOf: (node: NodeId) => Hello | undefined;
+  readonly handshakeOf: (node: NodeId) => Hello | undefined;
 }
 
 export type NextMapOutcome =
@@ -72,7 +72,7 @@ export class NextMap {
       voters && roundsFromOf({ ...present, roundsFrom: draft.roundsFrom ?? 0 }, { ...draft, voters });
     const next: ClusterMap = {
       ...draft,
-      deciders: this.#decidersOf(draft, before),
+      deciders: this.#voterIdsOf(draft, before),
       ...(voters && { voters }),
       ...(roundsFrom && { roundsFrom }),
     };
@@ -112,9 +112,9 @@ export class NextMap {
    */
   get needsDeciders(): boolean {
     const { map } = this.#deps.layout;
-    const isReplaced = ({ node, store }: Decider): boolean => (this.#storeOf(node) ?? store) !== store;
-    const { deciders } = map;
-    return deciders.some(isReplaced) || this.#decidersOf(map, deciders).length > deciders.length;
+    const isReplaced = ({ node, store }: VoterEntry): boolean => (this.#storeOf(node) ?? store) !== store;
+    const { deciders: voters } = map;
+    return voters.some(isReplaced) || this.#voterIdsOf(map, voters).length > voters.length;
   }
 
   /** Whether a map should name other voters for linearizable keys. `level`: as in `decide`. */
@@ -137,8 +137,8 @@ export class NextMap {
     const taken: NodeId[] = [];
     const tellOne = async (node: NodeId): Promise<void> => {
       if (node === layout.self.id) return;
-      const answer = await calls.tellMap(node, text);
-      const theirs = answer.kind === 'answer' ? decodeMap(answer.value.map) : undefined;
+      const response = await calls.tellMap(node, text);
+      const theirs = response.kind === 'answer' ? decodeMap(response.value.map) : undefined;
       if (theirs === undefined || theirs.number < map.number) return;
       taken.push(node);
       if (theirs.number > layout.map.number) await keeper.take(theirs);
@@ -148,12 +148,12 @@ export class NextMap {
   }
 
   /** `before`: the former deciders, which may be named again. */
-  #decidersOf(draft: MapDraft, before: readonly Decider[]): readonly Decider[] {
+  #voterIdsOf(draft: MapDraft, before: readonly VoterEntry[]): readonly VoterEntry[] {
     const { present, change, lost } = draft;
     const storeOf = (node: NodeId): number | undefined => this.#storeOf(node);
-    const chosenFrom = (all: readonly MapMember[]): readonly Decider[] => {
+    const chosenFrom = (all: readonly MapMember[]): readonly VoterEntry[] => {
       const members = all.filter(({ id }) => !change?.without?.includes(id));
-      return chooseDeciders({ members, before, storeOf, lost });
+      return chooseVoters({ members, before, storeOf, lost });
     };
     const chosen = chosenFrom(present.members);
     // If no owner is up, a member that joins or leaves decides. Without deciders the change would never go on.
@@ -161,8 +161,8 @@ export class NextMap {
   }
 
   #storeOf(node: NodeId): number | undefined {
-    const { layout, store, greetingOf } = this.#deps;
-    return node === layout.self.id ? store : greetingOf(node)?.replicaId;
+    const { layout, store, handshakeOf } = this.#deps;
+    return node === layout.self.id ? store : handshakeOf(node)?.replicaId;
   }
 }
 

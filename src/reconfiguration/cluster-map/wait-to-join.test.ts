@@ -85,9 +85,9 @@ test('a node whose name belongs to another member, or that wants another cluster
 test('a node whose data are of another cluster is refused before anybody can add it', async () => {
   const { network, adopt, layout, port } = await startMember();
   const unfit = 'the directory holds other data';
-  const refused = join(network, port, { unfit });
-  await expect(refused.map).rejects.toThrow(new JoinError(unfit));
-  expect(refused.waitingFor).toEqual([]);
+  const rejected = join(network, port, { unfit });
+  await expect(rejected.map).rejects.toThrow(new JoinError(unfit));
+  expect(rejected.waitingFor).toEqual([]);
   // A member has every reason to have data.
   adopt([...layout.map.present.members, member('n4', 999)]);
   expect(await join(network, port, { unfit }).map).toEqual(layout.map);

@@ -106,9 +106,9 @@ class WaitToJoin {
   }
 
   #heard(frame: Uint8Array): void {
-    const { refusal, map: text } = WaitResponse.decode(frame);
-    if (refusal !== '') {
-      this.#found.reject(new JoinError(refusal));
+    const { refusal: rejection, map: text } = WaitResponse.decode(frame);
+    if (rejection !== '') {
+      this.#found.reject(new JoinError(rejection));
       return;
     }
     const map = decodeMap(text);

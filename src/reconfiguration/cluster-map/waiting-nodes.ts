@@ -57,9 +57,9 @@ export class WaitingNodes {
         stream.close();
         return;
       }
-      const refusal = stream.impostor?.(request.nodeId) ?? this.#refusalOf(request);
-      if (refusal !== undefined) {
-        stream.send(WaitResponse.encode({ refusal, map: '' }).finish());
+      const rejection = stream.impostor?.(request.nodeId) ?? this.#rejectionOf(request);
+      if (rejection !== undefined) {
+        stream.send(WaitResponse.encode({ refusal: rejection, map: '' }).finish());
         stream.close();
         return;
       }
@@ -72,7 +72,7 @@ export class WaitingNodes {
     for (const stream of [...this.#waiting.keys()]) stream.close();
   }
 
-  #refusalOf({ clusterId, nodeId: id, host }: WaitRequest): string | undefined {
+  #rejectionOf({ clusterId, nodeId: id, host }: WaitRequest): string | undefined {
     const { map } = this.#layout;
     if (clusterId !== '' && clusterId !== map.clusterId)
       return `the cluster is called ${JSON.stringify(map.clusterId)}, and not ${JSON.stringify(clusterId)}`;

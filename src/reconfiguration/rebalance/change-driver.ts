@@ -30,7 +30,7 @@ export interface ChangeDriverDependencies {
 
 const lookMs = 500;
 /** For each earlier decider that is up, a decider checks this much more rarely. */
-const standInMs = 5_000;
+const fallbackMs = 5_000;
 
 export class ChangeDriver {
   readonly #deps: ChangeDriverDependencies;
@@ -73,10 +73,10 @@ export class ChangeDriver {
     const isFirst = map.deciders.length === 0;
     if (isFirst && !hasLinearizableBuckets(map)) return;
     if (!mayVote(electorateOf(map), self.id, store)) return;
-    const deciders = isFirst ? membersOf(map).map(({ id: node }) => ({ node })) : map.deciders;
-    const before = deciders.filter(({ node }) => node < self.id && isUp(node)).length;
+    const voters = isFirst ? membersOf(map).map(({ id: node }) => ({ node })) : map.deciders;
+    const before = voters.filter(({ node }) => node < self.id && isUp(node)).length;
     const nowMs = env.clock.monotonicMs();
-    if (nowMs - this.#lookedMs < before * standInMs) return;
+    if (nowMs - this.#lookedMs < before * fallbackMs) return;
     this.#lookedMs = nowMs;
     await this.#look(map);
   }
@@ -106,7 +106,7 @@ export class ChangeDriver {
   async #levelStores(map: ClusterMap): Promise<readonly number[]> {
     const reports = await this.#deps.reports.ask(map);
     return [...reports.values()]
-      .filter(({ number, isLevel }) => isLevel && number === map.number)
+      .filter(({ number, isLevel: isInSync }) => isInSync && number === map.number)
       .map(({ store }) => store);
   }
 

@@ -3,7 +3,7 @@ import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { type NodeId, nodeId, partitionId } from '../../core/identity.ts';
 import type { ChangeStep } from '../../core/cluster-map/cluster-map.ts';
 import { ownerClass } from '../../core/layout/owner-class.ts';
-import { ChangePart, type ChangePartDependencies, type ComparisonEnd } from './change-part.ts';
+import { ChangePart, type ChangePartDependencies, type ExchangeEnd } from './change-part.ts';
 
 const nodes = (letters: string) => [...letters].map(nodeId);
 
@@ -12,7 +12,7 @@ function partOf(self: string, replication = 3) {
   const env = new FakeEnv();
   const listeners: (() => void)[] = [];
   const did: string[] = [];
-  const ends = new Map<string, ComparisonEnd>();
+  const ends = new Map<string, ExchangeEnd>();
   const lost: ReturnType<typeof nodeId>[] = [];
   const hints: { for: NodeId | undefined } = { for: undefined };
   const partitions = [5];

@@ -19,7 +19,7 @@ import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 import type { CopyCounts } from './partition-copy.ts';
 
 /** The result of comparing everything that is shared with a peer under one N. */
-export type ComparisonEnd = { readonly kind: 'equal' } | { readonly kind: 'not-yet'; readonly why: string };
+export type ExchangeEnd = { readonly kind: 'equal' } | { readonly kind: 'not-yet'; readonly why: string };
 
 export interface ChangePartDependencies {
   readonly env: Env;
@@ -41,7 +41,7 @@ export interface ChangePartDependencies {
     counts: CopyCounts,
     isStopped: () => boolean,
   ) => Promise<boolean>;
-  readonly compare: (peer: NodeId, replication: number, isStopped: () => boolean) => Promise<ComparisonEnd>;
+  readonly compare: (peer: NodeId, replication: number, isStopped: () => boolean) => Promise<ExchangeEnd>;
   /** A member for which this node keeps hints that must be delivered before the next step. */
   readonly hintsLeft: (isStopped: () => boolean) => Promise<NodeId | undefined>;
   /** Brings everything that was merged to stable storage. */
@@ -113,7 +113,7 @@ export class ChangePart {
   }
 
   get progress(): ChangeProgress {
-    const { layout, store, diskFree, droppedUpTo, isLevel } = this.#deps;
+    const { layout, store, diskFree, droppedUpTo, isLevel: isInSync } = this.#deps;
     const { version: number } = layout;
     const done = layout.step === undefined || this.#doneUnder === number;
     const { partitionsDone, records, bytes } = this.#counts;
@@ -129,7 +129,7 @@ export class ChangePart {
       diskFree: diskFree(),
       settledEpoch: done && layout.step === 'tidy' ? this.#settledEpoch : 0,
       droppedUpTo: droppedUpTo(),
-      ...(isLevel() && { isLevel: true }),
+      ...(isInSync() && { isLevel: true }),
     };
   }
 

@@ -24,7 +24,7 @@ async function opened() {
     if (!isNew) merged++;
     return next.records.queueMerge(recordKey, record, {
       sync: false,
-      restoreDamaged: true,
+      restoreCorrupt: true,
       unread: true,
       isNew,
     });

@@ -28,7 +28,7 @@ const copy = decided(beginChange(settled, next, none));
 const stepAfter = (map: ClusterMap, step: ChangeStep, present: Arrangement, other: Arrangement): ClusterMap =>
   decided(followedBy(map, { present, change: { step, other } }));
 const both = stepAfter(copy, 'both', old, next);
-const tidy = stepAfter(both, 'tidy', next, old);
+const cleanUp = stepAfter(both, 'tidy', next, old);
 
 const n2 = nodeId('n2');
 const dependencies = { leaving: () => new Set([partitionId(1)]), storeOf: () => 7 };
@@ -46,9 +46,9 @@ function knownAfter(...maps: readonly ClusterMap[]): readonly string[] | undefin
 }
 
 test('once the new owners have taken over, what was written while both decided is known', () => {
-  expect(knownAfter(settled, copy, both, tidy)).toContain('written by map 3');
-  expect(knownAfter(settled, copy, both, tidy)).not.toContain('written by map 2');
-  expect(knownAfter(settled, copy, both, tidy, { ...settled, number: 5 })).toBeUndefined();
+  expect(knownAfter(settled, copy, both, cleanUp)).toContain('written by map 3');
+  expect(knownAfter(settled, copy, both, cleanUp)).not.toContain('written by map 2');
+  expect(knownAfter(settled, copy, both, cleanUp, { ...settled, number: 5 })).toBeUndefined();
 });
 
 test('only what was written since the last comparisons began is known', () => {
@@ -60,8 +60,8 @@ test('only what was written since the last comparisons began is known', () => {
 
 test('nothing is known after a change that was taken back, after a missed map, and after a start', () => {
   expect(knownAfter(copy, both, decided(abortChange(both, none)))).toBeUndefined();
-  expect(knownAfter(copy, both, { ...tidy, number: tidy.number + 4 })).toBeUndefined();
-  expect(knownAfter(tidy)).toBeUndefined();
+  expect(knownAfter(copy, both, { ...cleanUp, number: cleanUp.number + 4 })).toBeUndefined();
+  expect(knownAfter(cleanUp)).toBeUndefined();
 });
 
 test('a member that has got another disk may lack anything', () => {
@@ -69,7 +69,7 @@ test('a member that has got another disk may lack anything', () => {
   const late = new LateWrites({ ...dependencies, storeOf: () => store });
   late.layoutChanged(both, copy);
   late.changed({ partition: partitionId(1), recordKey: Uint8Array.of(0, 255, 128) });
-  late.layoutChanged(tidy, both);
+  late.layoutChanged(cleanUp, both);
   expect(late.keysFor(n2)?.map((key) => [...key])).toEqual([[0, 255, 128]]);
   store = 8;
   expect(late.keysFor(n2)).toBeUndefined();

@@ -5,7 +5,7 @@ import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
 import { type CopyCounts, copyPartitions, type PartitionCopyDependencies } from './partition-copy.ts';
 
 const [n1, n2] = [nodeId('n1'), nodeId('n2')];
-const entriesPerAnswer = 100;
+const entriesPerResponse = 100;
 
 /** Owners that hold so many records of each partition, and this node, which counts what it merges in each turn of the event loop. */
 class Copying {
@@ -53,7 +53,7 @@ class Copying {
   ): { readonly entries: readonly RangeEntry[]; readonly more: boolean } | undefined {
     if (this.silent.has(source)) return undefined;
     const from = after.length === 0 ? 0 : Number(Buffer.from(after).toString().split('/')[1]) + 1;
-    const to = Math.min(this.#records, from + entriesPerAnswer);
+    const to = Math.min(this.#records, from + entriesPerResponse);
     const entries = Array.from({ length: to - from }, (_, index) => ({
       key: Buffer.from(`${partition}/${from + index}`),
       record: Buffer.from('record'),

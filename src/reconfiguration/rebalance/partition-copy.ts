@@ -43,7 +43,7 @@ export interface CopyCounts {
  * Partitions that are copied at the same time. Most have few records, so most of the time goes into waiting for the answers of a
  * distant or busy node.
  */
-const lanes = 32;
+const workers = 32;
 /**
  * Records that all lanes together merge in one turn of the event loop. More would delay clients. The node would take that for
  * load, and slow the copying down to the minimum.
@@ -68,7 +68,7 @@ export async function copyPartitions(
   const waiting = [...missing];
   const inTurns = turnsOf(dependencies);
   const copiedOf = (partition: PartitionId): Copied => inTurns(dependencies.copiedOf(partition));
-  const lane = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     for (;;) {
       const partition = waiting.shift();
       if (partition === undefined || dependencies.isStopped()) return;
@@ -78,7 +78,7 @@ export async function copyPartitions(
       counts.partitionsDone++;
     }
   };
-  const ended = await Promise.allSettled(Array.from({ length: lanes }, lane));
+  const ended = await Promise.allSettled(Array.from({ length: workers }, worker));
   for (const end of ended) if (end.status === 'rejected') throw end.reason;
   return missing.size === 0;
 }

@@ -24,11 +24,11 @@ test('a range comes in parts, without damaged records and without keys that stay
   });
   const got: string[] = [];
   for (let after = ask.after, more = true; more; ) {
-    const answer = await readRange({ ...ask, after, bytesMax: 20 }, caller);
-    if (!('$case' in answer) || answer.$case !== 'recordRange') throw new Error('another answer');
-    got.push(...answer.value.entries.map(({ key }) => Buffer.from(key).toString()));
-    more = answer.value.more;
-    after = new Uint8Array(answer.value.entries.at(-1)?.key ?? ask.after);
+    const response = await readRange({ ...ask, after, bytesMax: 20 }, caller);
+    if (!('$case' in response) || response.$case !== 'recordRange') throw new Error('another answer');
+    got.push(...response.value.entries.map(({ key }) => Buffer.from(key).toString()));
+    more = response.value.more;
+    after = new Uint8Array(response.value.entries.at(-1)?.key ?? ask.after);
   }
   expect(got).toEqual(names.filter((_, at) => at !== 3 && at !== 5));
 });
@@ -45,9 +45,9 @@ test('few ranges are read at the same time, and a disk that fails holds up none 
     },
     isWanted: () => true,
   });
-  const answers = await Promise.allSettled(
+  const responses = await Promise.allSettled(
     Array.from({ length: 20 }, async (_, at) => await readRange({ ...ask, partition: at % 2 }, caller)),
   );
-  expect(answers.filter(({ status }) => status === 'fulfilled')).toHaveLength(10);
+  expect(responses.filter(({ status }) => status === 'fulfilled')).toHaveLength(10);
   expect(most).toBe(2);
 });

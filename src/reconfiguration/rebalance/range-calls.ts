@@ -37,7 +37,7 @@ export function rangeCalls({
 }: RangeCallsDependencies): Required<Pick<PeerCallHandlers, 'readRange'>> {
   let reads = 0;
   const waiting: (() => void)[] = [];
-  const inTurn = async <Answer>(read: () => Promise<Answer>): Promise<Answer> => {
+  const inTurn = async <Response>(read: () => Promise<Response>): Promise<Response> => {
     if (reads === readsMax) await new Promise<void>((resolve) => waiting.push(resolve));
     else reads++;
     try {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { partitionId } from '../../core/identity.ts';
-import { dropForeignRecords } from './unowned-records.ts';
+import { dropUnownedRecords } from './unowned-records.ts';
 
 const classes = new Map([
   ['carts', { replication: 3 }],
@@ -18,7 +18,7 @@ test('of each partition the buckets are emptied whose keys the node owns no more
     cleared.push(`${partition} ${replications.join()} ${buckets.join(' ')}`);
   };
   const owns = (replication: number, partition: number) => replication === 3 && partition < 2;
-  await dropForeignRecords({ partitions: [0, 1, 2].map(partitionId), classes, owns, clear }, () => false);
+  await dropUnownedRecords({ partitions: [0, 1, 2].map(partitionId), classes, owns, clear }, () => false);
   expect(cleared.sort()).toEqual(['0 1 sessions', '1 1 sessions', '2 3,1 everything']);
 });
 
@@ -30,8 +30,8 @@ test('it ends early when it is stopped, and with the error of a disk', async () 
     owns: () => false,
   };
   const counting = { ...all, clear: async () => void cleared++ };
-  await dropForeignRecords(counting, () => cleared >= 10);
+  await dropUnownedRecords(counting, () => cleared >= 10);
   expect(cleared).toBeLessThan(20);
   const failing = { ...all, clear: () => Promise.reject(new Error('the disk')) };
-  await expect(dropForeignRecords(failing, () => false)).rejects.toThrow('the disk');
+  await expect(dropUnownedRecords(failing, () => false)).rejects.toThrow('the disk');
 });

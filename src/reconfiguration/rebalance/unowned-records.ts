@@ -2,7 +2,7 @@
 
 import type { PartitionId } from '../../core/identity.ts';
 
-export interface ForeignRecordsDependencies {
+export interface UnownedRecordsDependencies {
   /** Where there may be such records. */
   readonly partitions: readonly PartitionId[];
   /** For each bucket: see `ClusterLayout.classes`. */
@@ -21,19 +21,19 @@ export interface ForeignRecordsDependencies {
 }
 
 /** Partitions that are emptied at the same time, because each has to wait for the disk. */
-const lanes = 16;
+const workers = 16;
 
 /**
  * Drops the records. Those of deleted buckets are left to dropped-buckets.ts, unless the node owns nothing of their partition.
  * Rejects with EngineError.
  */
-export async function dropForeignRecords(
-  { partitions, classes, owns, clear }: ForeignRecordsDependencies,
+export async function dropUnownedRecords(
+  { partitions, classes, owns, clear }: UnownedRecordsDependencies,
   isStopped: () => boolean,
 ): Promise<void> {
   const replications = [...new Set([...classes.values()].map(({ replication }) => replication))];
   const waiting = partitions.values();
-  const lane = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     for (const partition of waiting) {
       if (isStopped()) return;
       const foreign = replications.filter((replication) => !owns(replication, partition));
@@ -44,6 +44,6 @@ export async function dropForeignRecords(
       await clear(partition, foreign, foreign.length === replications.length ? undefined : names);
     }
   };
-  const ended = await Promise.allSettled(Array.from({ length: lanes }, lane));
+  const ended = await Promise.allSettled(Array.from({ length: workers }, worker));
   for (const end of ended) if (end.status === 'rejected') throw end.reason;
 }

@@ -11,7 +11,7 @@ import {
   AntiEntropy,
   type AntiEntropyDependencies,
   type ComparedPeer,
-  type EndedComparison,
+  type EndedExchange,
 } from './anti-entropy.ts';
 import { noCounts } from './exchange-run.ts';
 
@@ -23,7 +23,7 @@ interface Cluster {
   readonly others: readonly ComparableReplica[];
   readonly down: Set<string>;
   readonly compared: ComparedPeer[];
-  readonly ended: EndedComparison[];
+  readonly ended: EndedExchange[];
   readonly errors: unknown[];
   make(intervalMs: number, different?: Partial<AntiEntropyDependencies>): AntiEntropy;
 }
@@ -35,7 +35,7 @@ async function cluster(env: Env = systemEnv()): Promise<Cluster> {
   );
   const down = new Set<string>();
   const compared: ComparedPeer[] = [];
-  const ended: EndedComparison[] = [];
+  const ended: EndedExchange[] = [];
   const errors: unknown[] = [];
   let startMs = 0;
   return {
@@ -150,7 +150,7 @@ test('a peer that never answers does not keep the others from their turn', async
   const tries = compared.filter(({ peer }) => peer === 'b');
   expect(tries.length).toBeGreaterThan(1);
   expect(tries.every(({ outcome }) => outcome.kind === 'failed')).toBe(true);
-  expect(antiEntropy.counters.comparisonsFailed).toBe(tries.length);
+  expect(antiEntropy.counters.exchangesFailed).toBe(tries.length);
 });
 
 test('a peer that comes back does not wait for its next turn', async () => {

@@ -15,16 +15,16 @@ import type { Timer } from '../../env/env.ts';
 import type { ComparedScope, ComparedTrees } from './compared-trees.ts';
 import type { PeerPlace } from './exchange-peer.ts';
 import {
-  type ComparisonCounts,
-  type ComparisonOutcome,
-  type ComparisonRequest,
-  type ComparisonRunDependencies,
+  type ExchangeCounts,
+  type ExchangeOutcome,
+  type ExchangeRequest,
+  type ExchangeRunDependencies,
   noCounts,
-  runComparison,
+  runExchange,
 } from './exchange-run.ts';
 
 /** A comparison that ended well: whatever both nodes held of the shared partitions when it began, both now hold durably. */
-export interface EndedComparison {
+export interface EndedExchange {
   readonly peer: NodeId;
   readonly replication: number;
   /** Running time of this node's store, in milliseconds. Everything that had arrived by then has been compared. */
@@ -36,11 +36,11 @@ export interface EndedComparison {
   readonly peerMark: number;
   /** The number of the cluster map that both nodes had from beginning to end, and that this node still has. */
   readonly mapNumber: number;
-  /** See `ComparisonPeer.place`. */
+  /** See `ExchangePeer.place`. */
   readonly place: PeerPlace | undefined;
 }
 
-export interface AntiEntropyDependencies extends ComparisonRunDependencies {
+export interface AntiEntropyDependencies extends ExchangeRunDependencies {
   readonly trees: Pick<
     ComparedTrees,
     'replications' | 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'
@@ -53,7 +53,7 @@ export interface AntiEntropyDependencies extends ComparisonRunDependencies {
   /** The start time for a comparison that begins now, in running time. It does not depend on a wall clock. */
   readonly startMs: () => number;
   /** Called after every comparison that ended well. */
-  readonly onEqual: (ended: EndedComparison) => void;
+  readonly onEqual: (ended: EndedExchange) => void;
   /** Whether to ask a peer for its store although nothing is shared with it. */
   readonly isStoreWanted: (peer: NodeId) => boolean;
   /**
@@ -77,8 +77,8 @@ export interface AntiEntropyOptions {
 export interface ComparedPeer {
   readonly peer: NodeId;
   readonly replication: number;
-  readonly outcome: ComparisonOutcome;
-  readonly counts: Readonly<ComparisonCounts>;
+  readonly outcome: ExchangeOutcome;
+  readonly counts: Readonly<ExchangeCounts>;
   readonly tookMs: number;
 }
 
@@ -86,9 +86,9 @@ export interface ComparedPeer {
 export interface AntiEntropyCounters {
   comparisons: number;
   /** Comparisons after which both sides were equal. */
-  comparisonsEqual: number;
+  exchangesEqual: number;
   /** Comparisons that did not finish: the peer was unreachable, not ready, or failed. */
-  comparisonsFailed: number;
+  exchangesFailed: number;
   keysCompared: number;
   keysDiffering: number;
   keysRepaired: number;
@@ -107,13 +107,13 @@ export interface PeerRound {
    */
   readonly waitsSinceMs: number | undefined;
   /** Of the last comparison, however it ended. */
-  readonly lastOutcome: ComparisonOutcome['kind'] | undefined;
+  readonly lastOutcome: ExchangeOutcome['kind'] | undefined;
   readonly lastRepairedKeys: number;
 }
 
 /** A comparison that somebody asks for, in addition to the schedule. */
-export type WantedComparison = Pick<
-  ComparisonRequest,
+export type WantedExchange = Pick<
+  ExchangeRequest,
   'peer' | 'replication' | 'bucket' | 'dryRun' | 'handsOver' | 'mayLeaveKeys' | 'keys' | 'isStopped'
 > & {
   /** `undefined`: the throttle of the schedule. */
@@ -126,7 +126,7 @@ interface Peer {
   readonly node: NodeId;
   dueMs: number;
   equalAtMs: number | undefined;
-  lastOutcome: ComparisonOutcome['kind'] | undefined;
+  lastOutcome: ExchangeOutcome['kind'] | undefined;
   lastRepairedKeys: number;
 }
 
@@ -134,7 +134,7 @@ interface Peer {
 const lookMsMin = 10;
 const lookMsMax = 500;
 /** On average, a node begins comparisons no more often than this, however many peers it has. */
-const comparisonMsMin = 20;
+const exchangeMsMin = 20;
 /** A peer that could not be compared with is due again after this part of the interval. */
 const retryPart = 0.25;
 /** If there is a reason to compare soon, the peer is due within this part of the interval. */
@@ -143,8 +143,8 @@ const soonPart = 0.1;
 export class AntiEntropy {
   readonly counters: AntiEntropyCounters = {
     comparisons: 0,
-    comparisonsEqual: 0,
-    comparisonsFailed: 0,
+    exchangesEqual: 0,
+    exchangesFailed: 0,
     keysCompared: 0,
     keysDiffering: 0,
     keysRepaired: 0,
@@ -216,7 +216,7 @@ export class AntiEntropy {
   }
 
   /** Compares at the next turn, whatever the schedule says. Rejects with EngineError. `counts` is updated meanwhile. */
-  async compare(wanted: WantedComparison, counts: ComparisonCounts): Promise<ComparisonOutcome> {
+  async compare(wanted: WantedExchange, counts: ExchangeCounts): Promise<ExchangeOutcome> {
     return await this.#inTurn(async () => await this.#compare(wanted, counts));
   }
 
@@ -225,7 +225,7 @@ export class AntiEntropy {
     peer: NodeId,
     replication: number,
     keys: readonly Uint8Array[],
-  ): Promise<ComparisonOutcome> {
+  ): Promise<ExchangeOutcome> {
     const isStopped = (): boolean => this.#stopped;
     const wanted = { peer, replication, bucket: undefined, dryRun: false, isStopped, throttle: unthrottled };
     return await this.#compare({ ...wanted, keys }, noCounts());
@@ -281,7 +281,7 @@ export class AntiEntropy {
     // The peer is due again even if this ends with an error, but the others have their turn first.
     peer.dueMs = this.#laterMs(retryPart);
     let repaired = 0;
-    let worst: ComparisonOutcome['kind'] | undefined;
+    let worst: ExchangeOutcome['kind'] | undefined;
     for (const replication of trees.replications) {
       if (trees.sharedPartitions(peer.node, replication, 'owned').length === 0) continue;
       const startedAtMs = startMs();
@@ -333,21 +333,21 @@ export class AntiEntropy {
       isStopped,
       throttle,
     } as const;
-    const outcome = await runComparison(this.#deps, all, noCounts());
+    const outcome = await runExchange(this.#deps, all, noCounts());
     return outcome.kind === 'equal' && outcome.mapNumber === this.#deps.mapNumber()
       ? outcome.store
       : undefined;
   }
 
-  async #compare(wanted: WantedComparison, counts: ComparisonCounts): Promise<ComparisonOutcome> {
+  async #compare(wanted: WantedExchange, counts: ExchangeCounts): Promise<ExchangeOutcome> {
     const { env, onCompared } = this.#deps;
     const { peer, replication } = wanted;
     const startedMs = env.clock.monotonicMs();
     const throttle = wanted.throttle ?? this.#deps.throttle;
     const isStopped = (): boolean => this.#stopped || wanted.isStopped();
-    let outcome: ComparisonOutcome | undefined;
+    let outcome: ExchangeOutcome | undefined;
     try {
-      outcome = await runComparison(this.#deps, { scope: 'owned', ...wanted, throttle, isStopped }, counts);
+      outcome = await runExchange(this.#deps, { scope: 'owned', ...wanted, throttle, isStopped }, counts);
     } finally {
       this.#count(outcome, counts);
     }
@@ -355,11 +355,11 @@ export class AntiEntropy {
     return outcome;
   }
 
-  #count(outcome: ComparisonOutcome | undefined, counts: ComparisonCounts): void {
+  #count(outcome: ExchangeOutcome | undefined, counts: ExchangeCounts): void {
     const { counters } = this;
     counters.comparisons++;
-    if (outcome?.kind === 'equal') counters.comparisonsEqual += outcome.left === undefined ? 1 : 0;
-    else if (outcome?.kind !== 'looked' && outcome?.kind !== 'stopped') counters.comparisonsFailed++;
+    if (outcome?.kind === 'equal') counters.exchangesEqual += outcome.left === undefined ? 1 : 0;
+    else if (outcome?.kind !== 'looked' && outcome?.kind !== 'stopped') counters.exchangesFailed++;
     counters.keysCompared += counts.keysCompared;
     counters.keysDiffering += counts.keysDiffering;
     counters.keysRepaired += counts.keysRepaired;
@@ -378,7 +378,7 @@ export class AntiEntropy {
     const jitter = 0.75 + env.random.fraction() / 2;
     // Longer with many peers. With a thousand peers a hundred would be due every second, and every comparison costs the other
     // side an fsync.
-    const intervalMs = Math.max(this.#options.intervalMs, this.#peers.length * comparisonMsMin);
+    const intervalMs = Math.max(this.#options.intervalMs, this.#peers.length * exchangeMsMin);
     return env.clock.monotonicMs() + part * jitter * intervalMs;
   }
 

@@ -12,7 +12,7 @@ import type { ComparedScope, ComparedTrees } from './compared-trees.ts';
 import type { CollectionHistory, PeerPlace } from './exchange-peer.ts';
 import type { LeafEntry } from './leaf-listing.ts';
 
-export interface ComparisonCallsDependencies {
+export interface ExchangeCallsDependencies {
   readonly trees: Pick<ComparedTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
   /** Whether this node copies its records in blocks now, which costs less than a comparison. Default: no. */
   readonly isFilling?: () => boolean;
@@ -36,7 +36,7 @@ const limitMax = 10_000;
 const nothing = new Uint8Array(0);
 
 /** The handlers of the calls that a comparison consists of. */
-export function comparisonCalls({
+export function exchangeCalls({
   trees,
   isFilling,
   settle,
@@ -44,7 +44,7 @@ export function comparisonCalls({
   promisesFor,
   told,
   logPlace,
-}: ComparisonCallsDependencies): Pick<PeerCallHandlers, 'readTree' | 'listLeaf' | 'endComparison'> {
+}: ExchangeCallsDependencies): Pick<PeerCallHandlers, 'readTree' | 'listLeaf' | 'endComparison'> {
   return {
     readTree: ({ replication, level, parents, changing }, { node }) => {
       if (!trees.ready(replication) || isFilling?.() === true)

@@ -3,17 +3,17 @@ import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
 import { nextReplicaId, nodeId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import { ComparisonStore } from '../../storage/stores/exchange-store.ts';
+import { ExchangeStore } from '../../storage/stores/exchange-store.ts';
 import { GroupCommit } from '../../storage/engines/group-commit.ts';
-import { type ComparisonLog, openComparisonLog } from './exchange-log.ts';
+import { type ExchangeLog, openExchangeLog } from './exchange-log.ts';
 
 const graceMs = 1_600;
 const [b, c] = [nodeId('b'), nodeId('c')];
 const process = { replicaId: 7, generation: 1, openedAtMark: 50 };
-const greeting = { ...process, formerReplicaId: 0, formerMark: 0 };
+const handshake = { ...process, formerReplicaId: 0, formerMark: 0 };
 
 interface Opened {
-  readonly log: ComparisonLog;
+  readonly log: ExchangeLog;
   readonly time: { ms: number; mark: number };
   readonly engine: ControlledEngine;
   readonly commit: GroupCommit;
@@ -22,9 +22,9 @@ interface Opened {
 async function open(engine = new ControlledEngine(), ms = 1_000, others = [b, c]): Promise<Opened> {
   const time = { ms, mark: 900 };
   const commit = new GroupCommit({ engine, env: systemEnv() });
-  const log = await openComparisonLog(
+  const log = await openExchangeLog(
     {
-      store: new ComparisonStore({ engine, crc32, commit }),
+      store: new ExchangeStore({ engine, crc32, commit }),
       runningMs: () => time.ms,
       storedMark: () => time.mark,
       others: () => others,
@@ -38,7 +38,7 @@ async function open(engine = new ControlledEngine(), ms = 1_000, others = [b, c]
 }
 
 /** Ended well at 1,010 with b, and ripe. */
-async function ripe(opened: Opened): Promise<void> {
+async function mature(opened: Opened): Promise<void> {
   const { log, time } = opened;
   time.ms = 1_010;
   log.told(b, 3, { startedAtMs: 1_000, process, peerMark: 100 });
@@ -52,7 +52,7 @@ test('a comparison confirms at once, and a grace later what arrived before it is
   const opened = await open();
   const { log, time } = opened;
   expect(log.of(3, [b]).confirmedBeforeMs).toBeUndefined();
-  await ripe(opened);
+  await mature(opened);
   expect(log.of(3, [b])).toMatchObject({ confirmedBeforeMs: 1_000, collectableBeforeMs: 1_000 });
   expect(log.of(3, [b]).deletableBeforeMs).toBeUndefined();
   time.ms = 2_810;
@@ -64,14 +64,14 @@ test('a comparison confirms at once, and a grace later what arrived before it is
 
 test('what is relied on is fenced, also after a restart', async () => {
   const opened = await open();
-  const setBack = { ...greeting, generation: 2, openedAtMark: 99 };
+  const setBack = { ...handshake, generation: 2, openedAtMark: 99 };
   expect(opened.log.greeted(b, setBack)).toBeUndefined();
-  await ripe(opened);
+  await mature(opened);
   for (const { log } of [opened, await open(opened.engine)]) {
     expect(log.greeted(b, setBack)).toContain('older than deletions');
-    expect(log.greeted(b, greeting)).toBeUndefined();
-    expect(log.greeted(b, { ...greeting, generation: 2, openedAtMark: 100 })).toBeUndefined();
-    expect(log.greeted(b, { ...greeting, replicaId: 9, openedAtMark: 0 })).toBeUndefined();
+    expect(log.greeted(b, handshake)).toBeUndefined();
+    expect(log.greeted(b, { ...handshake, generation: 2, openedAtMark: 100 })).toBeUndefined();
+    expect(log.greeted(b, { ...handshake, replicaId: 9, openedAtMark: 0 })).toBeUndefined();
     expect(log.of(3, [b]).collectableBeforeMs).toBe(1_000);
     expect(log.latestMs).toBeGreaterThanOrEqual(2_610);
   }
@@ -80,7 +80,7 @@ test('what is relied on is fenced, also after a restart', async () => {
 test('a peer that comes back with another store makes what has not ripened untrue', async () => {
   const { log, time } = await open();
   log.told(b, 3, { startedAtMs: 1_000, process, peerMark: 100 });
-  expect(log.greeted(b, { ...greeting, generation: 2, openedAtMark: 99 })).toBeUndefined();
+  expect(log.greeted(b, { ...handshake, generation: 2, openedAtMark: 99 })).toBeUndefined();
   expect(log.of(3, [b]).confirmedBeforeMs).toBeUndefined();
   for (time.ms = 1_000; time.ms < 5_000; time.ms += 100) await log.advance();
   expect(log.of(3, [b]).collectableBeforeMs).toBeUndefined();
@@ -89,16 +89,16 @@ test('a peer that comes back with another store makes what has not ripened untru
 test('a store that is no home may keep what nobody has seen; one that nobody has any more may not', async () => {
   const { log } = await open();
   expect([log.mayBeElsewhere(8, [b]), log.isElsewhere(8, [b])]).toEqual([true, false]);
-  log.greeted(b, greeting);
-  log.greeted(c, { ...greeting, replicaId: 8 });
+  log.greeted(b, handshake);
+  log.greeted(c, { ...handshake, replicaId: 8 });
   expect([7, 8, 9].map((id) => log.mayBeElsewhere(id, [b]))).toEqual([false, true, false]);
   expect([7, 8, 9].map((id) => log.isElsewhere(id, [b]))).toEqual([false, true, false]);
 });
 
 test('a store that has used up its epochs is still known by the writes that it names under its next id', async () => {
   const { log } = await open();
-  log.greeted(b, greeting);
-  log.greeted(c, { ...greeting, replicaId: 8, formerReplicaId: 9 });
+  log.greeted(b, handshake);
+  log.greeted(c, { ...handshake, replicaId: 8, formerReplicaId: 9 });
   const next = [7, 8, 9, 10].map((id) => nextReplicaId(nextReplicaId(id)));
   expect(next.map((id) => log.mayBeElsewhere(id, [b]))).toEqual([false, true, true, false]);
   expect(next.map((id) => log.isElsewhere(id, [b]))).toEqual([false, true, true, false]);
@@ -109,10 +109,10 @@ test('a new cluster map makes all comparisons untrue, also after a restart; fenc
   const opened = await open(new ControlledEngine(), 1_000, others);
   const { log, engine, time, commit } = opened;
   const rules = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
-  const setBack = { ...greeting, generation: 2, openedAtMark: 99 };
-  log.greeted(b, greeting);
-  log.greeted(c, { ...greeting, replicaId: 8 });
-  await ripe(opened);
+  const setBack = { ...handshake, generation: 2, openedAtMark: 99 };
+  log.greeted(b, handshake);
+  log.greeted(c, { ...handshake, replicaId: 8 });
+  await mature(opened);
   time.ms = 4_000;
   log.told(b, 3, { startedAtMs: 3_900, process, peerMark: 200 });
   log.layoutChanged(rules);
@@ -132,7 +132,7 @@ test('a new cluster map makes all comparisons untrue, also after a restart; fenc
   // What is compared under the new map is kept under it.
   log.told(b, 3, { startedAtMs: 7_900, process, peerMark: 300 });
   await commit.flush();
-  await new ComparisonStore({ engine, crc32, commit }).keepUnder(rules);
+  await new ExchangeStore({ engine, crc32, commit }).keepUnder(rules);
   const next = await open(engine, 9_000);
   expect(next.log.of(3, [b]).confirmedBeforeMs).toBe(7_900);
   expect(next.log.greeted(b, setBack)).toContain('older than deletions');

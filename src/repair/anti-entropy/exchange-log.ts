@@ -5,7 +5,7 @@
  * and forgets what is not. The rules are core/repair/peer-comparisons.ts and store-fence.ts.
  *
  * Whoever tells of a comparison vouches for four things:
- * - `startedAtMs` is `TombstoneJudge.comparisonStart()` of a moment before the first hash was read: what had arrived by then is
+ * - `startedAtMs` is `TombstonePolicy.exchangeStart()` of a moment before the first hash was read: what had arrived by then is
  *   not on its way to the disk any more, so that a listing shows it;
  * - every key that differed was made equal on both sides; one that is damaged on either was not, and then it has not ended well;
  * - one and the same process of the peer answered from the first question to the end;
@@ -13,15 +13,15 @@
  */
 
 import { type NodeId, storeOf } from '../../core/identity.ts';
-import type { GreetingStore } from '../../core/membership/store-process.ts';
+import type { HandshakeStore } from '../../core/membership/store-process.ts';
 import {
   collectableBefore,
-  type EndedComparison,
-  noComparisons,
-  type PeerComparisons,
+  type EndedExchange,
+  noExchanges,
+  type PeerExchanges,
   relyOn,
-  ripeComparison,
-  settledComparison,
+  matureExchange,
+  settledExchange,
   stillHolds,
   stillValid,
   withEnded,
@@ -35,10 +35,10 @@ import {
   newestOpenFence,
   stricterFence,
 } from '../../core/repair/store-fence.ts';
-import type { ComparisonStore } from '../../storage/stores/exchange-store.ts';
+import type { ExchangeStore } from '../../storage/stores/exchange-store.ts';
 
-export interface ComparisonLogDependencies {
-  readonly store: Pick<ComparisonStore, 'read' | 'putComparisons' | 'putFence' | 'putStores' | 'putRules'>;
+export interface ExchangeLogDependencies {
+  readonly store: Pick<ExchangeStore, 'read' | 'putExchanges' | 'putFence' | 'putStores' | 'putRules'>;
   /** Running time of this node's store. */
   readonly runningMs: () => number;
   /** The mark that this node's store holds on stable storage. */
@@ -49,7 +49,7 @@ export interface ComparisonLogDependencies {
   readonly onError: (error: unknown) => void;
 }
 
-export interface ComparisonLogOptions {
+export interface ExchangeLogOptions {
   /** See `tombstones.grace_ms`. */
   readonly graceMs: number;
 }
@@ -60,16 +60,16 @@ const storesMax = 1_024;
 interface Peer {
   readonly node: NodeId;
   readonly replication: number;
-  kept: PeerComparisons;
+  kept: PeerExchanges;
   /** The last comparison that ended well, of all replications. */
-  latest: EndedComparison | undefined;
+  latest: EndedExchange | undefined;
 }
 
 /**
  * What is known of all other homes of a partition together. `undefined`: nothing is known about one of them. Infinity: there are
  * no others.
  */
-export interface HomesCompared {
+export interface ReplicasCompared {
   /** Everything that arrived before this time is at every other home. */
   readonly confirmedBeforeMs: number | undefined;
   /** The same, and it has been there for a grace, and the fences stand. */
@@ -81,7 +81,7 @@ export interface HomesCompared {
 }
 
 /** Numbers for the metrics. */
-export interface ComparisonLogCounters {
+export interface ExchangeLogCounters {
   /** Comparisons that were reported. */
   told: number;
   /** Comparisons that were forgotten, because a peer came back with another store. */
@@ -91,19 +91,19 @@ export interface ComparisonLogCounters {
 }
 
 /** Opens the log. Rejects with EngineError. */
-export async function openComparisonLog(
-  deps: ComparisonLogDependencies,
-  options: ComparisonLogOptions,
-): Promise<ComparisonLog> {
+export async function openExchangeLog(
+  deps: ExchangeLogDependencies,
+  options: ExchangeLogOptions,
+): Promise<ExchangeLog> {
   const stored = await deps.store.read();
-  const log = new ComparisonLog(deps, options, new Map(stored.fences), new Map(stored.stores));
+  const log = new ExchangeLog(deps, options, new Map(stored.fences), new Map(stored.stores));
   for (const { peer, replication, kept } of stored.comparisons) log.take(peer, replication, kept);
   return log;
 }
 
-export class ComparisonLog {
-  readonly counters: ComparisonLogCounters = { told: 0, forgotten: 0, reliedOn: 0 };
-  readonly #deps: ComparisonLogDependencies;
+export class ExchangeLog {
+  readonly counters: ExchangeLogCounters = { told: 0, forgotten: 0, reliedOn: 0 };
+  readonly #deps: ExchangeLogDependencies;
   readonly #graceMs: number;
   /** The stores (`storeOf`) of other nodes that have greeted since this process started. */
   readonly #stores = new Map<NodeId, Set<number>>();
@@ -118,10 +118,10 @@ export class ComparisonLog {
   #layouts = 0;
   #advancing: Promise<void> | undefined;
 
-  /** Use `openComparisonLog`. */
+  /** Use `openExchangeLog`. */
   constructor(
-    deps: ComparisonLogDependencies,
-    options: ComparisonLogOptions,
+    deps: ExchangeLogDependencies,
+    options: ExchangeLogOptions,
     fences: Map<number, Fence>,
     everStores: Map<NodeId, readonly number[]>,
   ) {
@@ -135,7 +135,7 @@ export class ComparisonLog {
   get latestMs(): number {
     let latestMs = 0;
     for (const { kept } of this.#all()) {
-      for (const each of kept.ripening) latestMs = Math.max(latestMs, each.endedAtMs, each.ownMarkAtMs);
+      for (const each of kept.maturing) latestMs = Math.max(latestMs, each.endedAtMs, each.ownMarkAtMs);
       for (const each of kept.relied) latestMs = Math.max(latestMs, each.reliedAtMs);
     }
     return latestMs;
@@ -152,24 +152,24 @@ export class ComparisonLog {
     readonly mark: number;
   }> {
     for (const { node, kept } of this.#all()) {
-      for (const { process, peerMark } of [...kept.relied, ...kept.ripening]) {
+      for (const { process, peerMark } of [...kept.relied, ...kept.maturing]) {
         const { replicaId, generation } = process;
         yield { nodeId: node, replicaId, generation, mark: peerMark };
       }
     }
   }
 
-  /** Takes over a stored entry. `openComparisonLog` calls this once for each. */
-  take(node: NodeId, replication: number, kept: PeerComparisons): void {
+  /** Takes over a stored entry. `openExchangeLog` calls this once for each. */
+  take(node: NodeId, replication: number, kept: PeerExchanges): void {
     const peer = this.#peer(replication, node);
     peer.kept = kept;
-    peer.latest = kept.ripening.at(-1) ?? kept.relied.at(-1);
+    peer.latest = kept.maturing.at(-1) ?? kept.relied.at(-1);
   }
 
   /** A comparison with a peer over everything that is shared under this replication has just ended well. */
-  told(node: NodeId, replication: number, comparison: Omit<EndedComparison, 'endedAtMs'>): void {
+  told(node: NodeId, replication: number, exchange: Omit<EndedExchange, 'endedAtMs'>): void {
     // The present time, and not the time of the last answer, because what counts is a lower bound of its age.
-    const ended = { ...comparison, endedAtMs: this.#deps.runningMs() };
+    const ended = { ...exchange, endedAtMs: this.#deps.runningMs() };
     const peer = this.#peer(replication, node);
     this.#isStoreOf(node, ended.process.replicaId);
     this.counters.told++;
@@ -179,14 +179,14 @@ export class ComparisonLog {
 
   /**
    * Forgets all comparisons, because keys have other owners now. Fences stay, and so does what is known of stores, except those
-   * of nodes that are no longer members. `rules`: eight bytes, as for `ComparisonStore.keepUnder`.
+   * of nodes that are no longer members. `rules`: eight bytes, as for `ExchangeStore.keepUnder`.
    */
   layoutChanged(rules: Uint8Array): void {
     const { store, others, onError } = this.#deps;
     this.#layouts++;
     for (const peer of this.#all()) {
       peer.latest = undefined;
-      this.#keep(peer, noComparisons);
+      this.#keep(peer, noExchanges);
     }
     store.putRules(rules).catch(onError);
     const members = new Set(others());
@@ -197,7 +197,7 @@ export class ComparisonLog {
    * A peer greets, or answers a greeting, with this store. Returns why nodes must not talk to it, or `undefined`. Also forgets
    * the comparisons that do not apply to this store.
    */
-  greeted(node: NodeId, store: GreetingStore): string | undefined {
+  greeted(node: NodeId, store: HandshakeStore): string | undefined {
     // For a store that has come before, the facts are known exactly. It must not be accused by a mark, which follows a wall clock.
     const isKnown = this.#everStores.get(node)?.includes(store.replicaId) === true;
     const ofNode = isKnown ? undefined : this.#fenceOf(node);
@@ -259,16 +259,16 @@ export class ComparisonLog {
   }
 
   /** What is known of these other homes together. */
-  of(replication: number, otherHomes: readonly NodeId[]): HomesCompared {
+  of(replication: number, otherReplicas: readonly NodeId[]): ReplicasCompared {
     const nowMs = this.#deps.runningMs();
     let confirmedBeforeMs: number | undefined = Number.POSITIVE_INFINITY;
     let collectableBeforeMs: number | undefined = Number.POSITIVE_INFINITY;
     let deletableBeforeMs: number | undefined = Number.POSITIVE_INFINITY;
     let collectedMark = 0;
     const peers = this.#peers.get(replication);
-    for (const home of otherHomes) {
-      const peer = peers?.get(home);
-      const settled = peer === undefined ? undefined : settledComparison(peer.kept, nowMs, this.#graceMs);
+    for (const replica of otherReplicas) {
+      const peer = peers?.get(replica);
+      const settled = peer === undefined ? undefined : settledExchange(peer.kept, nowMs, this.#graceMs);
       confirmedBeforeMs = least(confirmedBeforeMs, peer?.latest?.startedAtMs);
       collectableBeforeMs = least(
         collectableBeforeMs,
@@ -289,16 +289,16 @@ export class ComparisonLog {
    * Whether the store of this replica may belong to a member that is none of these homes. Such a store makes its own dots for
    * writes at ANY. It may keep a write that nobody else has seen, while clients have already passed its context on (ADR 14).
    */
-  mayBeElsewhere(replicaId: number, otherHomes: readonly NodeId[]): boolean {
-    let isHome = false;
+  mayBeElsewhere(replicaId: number, otherReplicas: readonly NodeId[]): boolean {
+    let isReplica = false;
     for (const [node, stores] of this.#stores) {
       if (!stores.has(storeOf(replicaId))) continue;
-      if (!otherHomes.includes(node)) return true;
-      isHome = true;
+      if (!otherReplicas.includes(node)) return true;
+      isReplica = true;
     }
     // The store of an id that nobody uses any more is gone, with its hints. But some node may not have greeted yet.
     return (
-      !isHome && this.#deps.others().some((node) => !otherHomes.includes(node) && !this.#stores.has(node))
+      !isReplica && this.#deps.others().some((node) => !otherReplicas.includes(node) && !this.#stores.has(node))
     );
   }
 
@@ -306,9 +306,9 @@ export class ComparisonLog {
    * Whether the store of this replica certainly belongs to a member that is none of these homes and that has greeted since this
    * process started.
    */
-  isElsewhere(replicaId: number, otherHomes: readonly NodeId[]): boolean {
+  isElsewhere(replicaId: number, otherReplicas: readonly NodeId[]): boolean {
     for (const [node, stores] of this.#stores) {
-      if (stores.has(storeOf(replicaId))) return !otherHomes.includes(node);
+      if (stores.has(storeOf(replicaId))) return !otherReplicas.includes(node);
     }
     return false;
   }
@@ -331,25 +331,25 @@ export class ComparisonLog {
     const underWhich = this.#layouts;
     for (const peer of [...this.#all()]) {
       this.#keep(peer, withOwnMark(peer.kept, storedMark(), runningMs(), this.#graceMs));
-      const ripe = ripeComparison(peer.kept, runningMs(), this.#graceMs);
-      if (ripe === undefined) continue;
-      const { replicaId } = ripe.process;
+      const mature = matureExchange(peer.kept, runningMs(), this.#graceMs);
+      if (mature === undefined) continue;
+      const { replicaId } = mature.process;
       // The fences stand before anything is awaited. A store that they refuse cannot make the comparison untrue meanwhile.
-      const raised = [this.#raiseFence(replicaId, { process: ripe.process, mark: ripe.peerMark })];
+      const raised = [this.#raiseFence(replicaId, { process: mature.process, mark: mature.peerMark })];
       for (const gone of this.#storesBefore(peer.node, replicaId)) {
         raised.push(this.#raiseFence(gone, completeFence(gone)));
       }
       await Promise.all(raised);
       if (this.#layouts !== underWhich) return;
-      const relied = relyOn(peer.kept, ripe, runningMs(), this.#graceMs);
-      await store.putComparisons(
+      const relied = relyOn(peer.kept, mature, runningMs(), this.#graceMs);
+      await store.putExchanges(
         { peer: peer.node, replication: peer.replication, kept: relied },
         { sync: true },
       );
       if (this.#layouts !== underWhich) return;
       // Other comparisons may have ended meanwhile.
-      const late = peer.kept.ripening.filter((each) => each.startedAtMs > ripe.startedAtMs);
-      peer.kept = { ripening: late, relied: relied.relied };
+      const late = peer.kept.maturing.filter((each) => each.startedAtMs > mature.startedAtMs);
+      peer.kept = { maturing: late, relied: relied.relied };
       this.counters.reliedOn++;
     }
   }
@@ -378,13 +378,13 @@ export class ComparisonLog {
     this.#deps.store.putStores(node, now).catch(this.#deps.onError);
   }
 
-  #keep(peer: Peer, kept: PeerComparisons): void {
+  #keep(peer: Peer, kept: PeerExchanges): void {
     if (kept === peer.kept) return;
-    this.counters.forgotten += Math.max(0, peer.kept.ripening.length - kept.ripening.length);
+    this.counters.forgotten += Math.max(0, peer.kept.maturing.length - kept.maturing.length);
     peer.kept = kept;
     const { node, replication } = peer;
     this.#deps.store
-      .putComparisons({ peer: node, replication, kept }, { sync: false })
+      .putExchanges({ peer: node, replication, kept }, { sync: false })
       .catch(this.#deps.onError);
   }
 
@@ -406,7 +406,7 @@ export class ComparisonLog {
     }
     let peer = peers.get(node);
     if (peer === undefined) {
-      peer = { node, replication, kept: noComparisons, latest: undefined };
+      peer = { node, replication, kept: noExchanges, latest: undefined };
       peers.set(node, peer);
     }
     return peer;

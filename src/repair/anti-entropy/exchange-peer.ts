@@ -23,7 +23,7 @@ import type { PeerLink } from '../../peer-link/peer-link.ts';
 import type { ComparedScope } from './compared-trees.ts';
 
 /** The source of a peer's answers. `PeerLink` in production. */
-export interface ComparisonLink extends Pick<PeerLink, 'peer'> {
+export interface ExchangeLink extends Pick<PeerLink, 'peer'> {
   /** `placedBy`: the number of the map under which the question makes sense. A peer with another map refuses it. */
   call(body: CallBody, timeoutMs: number, callback: (outcome: CallOutcome) => void, placedBy?: number): void;
 }
@@ -78,7 +78,7 @@ export interface PeerPlace {
 }
 
 /** What a comparison has cost so far. */
-export interface ComparisonTraffic {
+export interface ExchangeTraffic {
   calls: number;
   /** Upper bounds, too high by a few bytes for each call. */
   bytesSent: number;
@@ -92,11 +92,11 @@ const endTimeoutMs = 60_000;
 const attemptsMax = 5;
 const busyPauseMs = 100;
 
-export class ComparisonPeer {
-  readonly traffic: ComparisonTraffic = { calls: 0, bytesSent: 0, bytesReceived: 0 };
+export class ExchangePeer {
+  readonly traffic: ExchangeTraffic = { calls: 0, bytesSent: 0, bytesReceived: 0 };
   /** The number of the cluster map at the beginning. Answers that arrive under another map count as unanswered. */
   readonly begunUnder: number;
-  readonly #link: ComparisonLink;
+  readonly #link: ExchangeLink;
   readonly #env: Env;
   readonly #throttle: Throttle;
   readonly #changing: boolean;
@@ -105,7 +105,7 @@ export class ComparisonPeer {
   #place: PeerPlace | undefined;
 
   constructor(
-    link: ComparisonLink,
+    link: ExchangeLink,
     env: Env,
     { throttle, scope }: { readonly throttle: Throttle; readonly scope: ComparedScope },
     mapNumber: () => number,
@@ -181,7 +181,7 @@ export class ComparisonPeer {
     this.#owed.keys++;
     const reply = await this.#ask({ $case: 'read', value: { key: recordKey, digestOnly: true } });
     if (reply.$case === 'unanswered') return reply.value;
-    if (reply.$case === 'error') return damagedOr(reply);
+    if (reply.$case === 'error') return corruptOr(reply);
     if (reply.$case !== 'stored') return unexpected(reply);
     const { found, digest } = reply.value;
     return found ? { kind: 'found', digest } : { kind: 'absent' };
@@ -191,7 +191,7 @@ export class ComparisonPeer {
     this.#owed.keys++;
     const reply = await this.#ask({ $case: 'read', value: { key: recordKey, digestOnly: false } });
     if (reply.$case === 'unanswered') return reply.value;
-    if (reply.$case === 'error') return damagedOr(reply);
+    if (reply.$case === 'error') return corruptOr(reply);
     if (reply.$case !== 'stored') return unexpected(reply);
     const { found, record } = reply.value;
     return found ? { kind: 'found', record } : { kind: 'absent' };
@@ -210,7 +210,7 @@ export class ComparisonPeer {
       return { $case: 'merge', value: { key: recordKey, record, origin, sync: true, receiverMark: 0 } };
     });
     if (reply.$case === 'unanswered') return reply.value;
-    if (reply.$case === 'error') return damagedOr(reply);
+    if (reply.$case === 'error') return corruptOr(reply);
     if (reply.$case !== 'merged') return unexpected(reply);
     if (!reply.value.synced) return { kind: 'failed', why: 'refused', message: 'a merge was not synced' };
     return { kind: 'merged', changed: reply.value.changed };
@@ -243,7 +243,7 @@ export class ComparisonPeer {
   }
 
   async #ask(
-    question: CallBody | (() => CallBody | undefined),
+    query: CallBody | (() => CallBody | undefined),
     timeoutMs: number = callTimeoutMs,
   ): Promise<ReplyBody | { readonly $case: 'unanswered'; readonly value: Unanswered }> {
     for (let attempt = 1; ; attempt++) {
@@ -251,7 +251,7 @@ export class ComparisonPeer {
       this.#owed.keys = 0;
       this.#owed.bytes = 0;
       await this.#throttle.take(keys, bytes);
-      const body = typeof question === 'function' ? question() : question;
+      const body = typeof query === 'function' ? query() : query;
       if (body === undefined) {
         const message = 'the record has gone meanwhile';
         return { $case: 'unanswered', value: { kind: 'failed', why: 'refused', message } };
@@ -294,7 +294,7 @@ function isBusy(outcome: CallOutcome): boolean {
   return kind === ReplicaError_Kind.KIND_OVERLOADED || kind === ReplicaError_Kind.KIND_EXPIRED;
 }
 
-function damagedOr(reply: Extract<ReplyBody, { $case: 'error' }>): { readonly kind: 'damaged' } | Unanswered {
+function corruptOr(reply: Extract<ReplyBody, { $case: 'error' }>): { readonly kind: 'damaged' } | Unanswered {
   return reply.value.kind === ReplicaError_Kind.KIND_RECORD_DAMAGED ? { kind: 'damaged' } : unexpected(reply);
 }
 

@@ -9,7 +9,7 @@ import type { RarePath } from '../../env/rare-path.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome, ReplyBody } from '../../peer-link/peer-calls.ts';
-import { noCounts, runComparison } from './exchange-run.ts';
+import { noCounts, runExchange } from './exchange-run.ts';
 
 test('two equal replicas tell each other so in a few hundred bytes', async () => {
   const { a, b } = await pair();
@@ -247,8 +247,8 @@ const busy: CallOutcome = {
 test('a peer that is busy for a moment is asked again', async () => {
   const { a, b } = await pair();
   await a.write('k', 'v');
-  let refused = 0;
-  b.intercept = () => (refused++ % 2 === 0 ? busy : undefined);
+  let rejected = 0;
+  b.intercept = () => (rejected++ % 2 === 0 ? busy : undefined);
   const { outcome, counts } = await compare(a, b);
   expect(outcome.kind).toBe('equal');
   expect(counts.keysRepaired).toBe(1);
@@ -310,13 +310,13 @@ test('damage on either side is left to a repair that asks all replicas', async (
 });
 
 test('hashes and listings that make no sense end the comparison', async () => {
-  const answers: readonly (readonly [string, ReplyBody])[] = [
+  const responses: readonly (readonly [string, ReplyBody])[] = [
     ['readTree', { $case: 'treeHashes', value: { ready: true, hashes: new Uint8Array(7) } }],
     ['readTree', { $case: 'hintKept', value: { stored: true } }],
     ['listLeaf', { $case: 'leafEntries', value: { entries: [], more: true } }],
     ['endComparison', { $case: 'treeHashes', value: { ready: true, hashes: new Uint8Array() } }],
   ];
-  for (const [which, reply] of answers) {
+  for (const [which, reply] of responses) {
     const { a, b } = await pair();
     await a.write('k', 'v');
     b.intercept = ({ $case }) => ($case === which ? { kind: 'reply', reply } : undefined);
@@ -391,5 +391,5 @@ test('what the peer has collected is taken over before a comparison counts', asy
     throttle: unthrottled,
     isStopped: () => false,
   };
-  expect(await runComparison(slow, request, noCounts())).toMatchObject({ kind: 'failed', why: 'other-map' });
+  expect(await runExchange(slow, request, noCounts())).toMatchObject({ kind: 'failed', why: 'other-map' });
 });

@@ -8,7 +8,7 @@ import { MalformedError } from '../../core/binary.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { isSameProcess, type StoreProcess } from '../../core/membership/store-process.ts';
-import { Comparison } from '../../core/repair/exchange.ts';
+import { Exchange } from '../../core/repair/exchange.ts';
 import type { ToldStore } from '../../core/repair/complete-history.ts';
 import { ListingDifference, type ListingPage } from '../../core/repair/listing-difference.ts';
 import { leavesPerPartition, partitionsPerGroup } from '../../core/repair/merkle-tree.ts';
@@ -18,20 +18,20 @@ import type { ToldPromise } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ComparedScope, ComparedTrees } from './compared-trees.ts';
 import {
   type CollectionHistory,
-  type ComparisonLink,
-  ComparisonPeer,
+  type ExchangeLink,
+  ExchangePeer,
   type PeerPlace,
   type Unanswered,
 } from './exchange-peer.ts';
 import { handOverKey, lookAtKey, type RepairedRecords, repairKey } from './key-repair.ts';
 import type { LeafEntry } from './leaf-listing.ts';
 
-export interface ComparisonRunDependencies {
+export interface ExchangeRunDependencies {
   readonly env: Env;
   readonly trees: Pick<ComparedTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
   readonly records: RepairedRecords;
   /** `undefined`: the node is no longer a member. */
-  readonly linkOf: (peer: NodeId) => ComparisonLink | undefined;
+  readonly linkOf: (peer: NodeId) => ExchangeLink | undefined;
   /** The number of the cluster map that this node has now. */
   readonly mapNumber: () => number;
   /**
@@ -46,7 +46,7 @@ export interface ComparisonRunDependencies {
   readonly repairLater: (recordKey: Uint8Array) => void;
 }
 
-export interface ComparisonRequest {
+export interface ExchangeRequest {
   readonly peer: NodeId;
   readonly replication: number;
   readonly scope: ComparedScope;
@@ -69,7 +69,7 @@ export interface ComparisonRequest {
 }
 
 /** What a comparison has done so far. */
-export interface ComparisonCounts {
+export interface ExchangeCounts {
   /** 0 to 1. */
   progress: number;
   partitionsCompared: number;
@@ -84,7 +84,7 @@ export interface ComparisonCounts {
   calls: number;
 }
 
-export type ComparisonOutcome =
+export type ExchangeOutcome =
   /**
    * Everything that both shared at the beginning is now equal, and durable at the peer. Both nodes had this map from beginning to
    * end.
@@ -95,7 +95,7 @@ export type ComparisonOutcome =
       readonly process: StoreProcess;
       readonly mapNumber: number;
       readonly store: ToldStore;
-      /** See `ComparisonPeer.place`. */
+      /** See `ExchangePeer.place`. */
       readonly place: PeerPlace | undefined;
       /** Partitions with keys that still differ: see `mayLeaveKeys`. `undefined`: there are none. */
       readonly left?: ReadonlySet<PartitionId> | undefined;
@@ -108,7 +108,7 @@ export type ComparisonOutcome =
   | Unanswered;
 
 /** Partitions whose keys are listed and repaired at the same time. */
-const lanesMax = 4;
+const workersMax = 4;
 /** Keys of one partition that are repaired at the same time. They share an fsync on each side. */
 const keysMax = 16;
 /** The number of keys in one page of a listing. */
@@ -117,18 +117,18 @@ const pageKeys = 2_000;
 const lateMs = 1_000;
 
 /** Compares. Rejects with EngineError if this node's disk fails. `counts` is updated meanwhile. */
-export async function runComparison(
-  dependencies: ComparisonRunDependencies,
-  request: ComparisonRequest,
-  counts: ComparisonCounts,
-): Promise<ComparisonOutcome> {
+export async function runExchange(
+  dependencies: ExchangeRunDependencies,
+  request: ExchangeRequest,
+  counts: ExchangeCounts,
+): Promise<ExchangeOutcome> {
   const link = dependencies.linkOf(request.peer);
   if (link === undefined) return { kind: 'failed', why: 'away', message: 'no member any more' };
-  return await new ComparisonRun(dependencies, request, counts, link).run();
+  return await new ExchangeRun(dependencies, request, counts, link).run();
 }
 
 /** The counts of a comparison that has not begun. */
-export function noCounts(): ComparisonCounts {
+export function noCounts(): ExchangeCounts {
   return {
     progress: 0,
     partitionsCompared: 0,
@@ -141,15 +141,15 @@ export function noCounts(): ComparisonCounts {
   };
 }
 
-type Ending = Exclude<ComparisonOutcome, { readonly kind: 'equal' | 'looked' }>;
+type Ending = Exclude<ExchangeOutcome, { readonly kind: 'equal' | 'looked' }>;
 
-class ComparisonRun {
-  readonly #deps: ComparisonRunDependencies;
-  readonly #request: ComparisonRequest;
-  readonly #counts: ComparisonCounts;
-  readonly #peer: ComparisonPeer;
+class ExchangeRun {
+  readonly #deps: ExchangeRunDependencies;
+  readonly #request: ExchangeRequest;
+  readonly #counts: ExchangeCounts;
+  readonly #peer: ExchangePeer;
   readonly #shared: readonly PartitionId[];
-  readonly #lanes = new Set<Promise<void>>();
+  readonly #workers = new Set<Promise<void>>();
   /** Partitions with keys that could not be repaired. */
   readonly #left = new Set<PartitionId>();
   /** Why the comparison goes no further. */
@@ -158,20 +158,20 @@ class ComparisonRun {
   #thrown: { readonly error: unknown } | undefined;
 
   constructor(
-    dependencies: ComparisonRunDependencies,
-    request: ComparisonRequest,
-    counts: ComparisonCounts,
-    link: ComparisonLink,
+    dependencies: ExchangeRunDependencies,
+    request: ExchangeRequest,
+    counts: ExchangeCounts,
+    link: ExchangeLink,
   ) {
     this.#deps = dependencies;
     this.#request = request;
     this.#counts = counts;
     const { env, trees, mapNumber } = dependencies;
-    this.#peer = new ComparisonPeer(link, env, request, mapNumber);
+    this.#peer = new ExchangePeer(link, env, request, mapNumber);
     this.#shared = trees.sharedPartitions(request.peer, request.replication, request.scope);
   }
 
-  async run(): Promise<ComparisonOutcome> {
+  async run(): Promise<ExchangeOutcome> {
     const { trees, env } = this.#deps;
     const { replication, dryRun, bucket, keys, mayLeaveKeys = false } = this.#request;
     if (keys === undefined && !trees.ready(replication)) return { kind: 'not-ready', where: 'here' };
@@ -180,7 +180,7 @@ class ComparisonRun {
     try {
       await (keys === undefined ? this.#walk() : this.#repair(keys, undefined));
     } finally {
-      await Promise.all(this.#lanes);
+      await Promise.all(this.#workers);
       this.#count();
     }
     if (this.#thrown !== undefined) throw this.#thrown.error;
@@ -226,13 +226,13 @@ class ComparisonRun {
     const { peer, replication, scope } = this.#request;
     const shared = this.#shared;
     if (shared.length === 0) return;
-    const comparison = new Comparison({
+    const exchange = new Exchange({
       partitions: shared.length,
       groupSize: partitionsPerGroup,
       leaves: leavesPerPartition,
     });
     while (!this.#isOver) {
-      const step = comparison.next();
+      const step = exchange.next();
       if (step.kind === 'done') return;
       if (step.kind === 'differ') {
         await this.#compareLater(shared[step.partition] as PartitionId, step.leaves);
@@ -249,24 +249,24 @@ class ComparisonRun {
       if (this.#isOver) return;
       const own = trees.hashes(peer, replication, scope, level, parents);
       if (own === undefined) return this.#end({ kind: 'not-ready', where: 'here' });
-      if (!comparison.told(own, theirs.hashes)) {
+      if (!exchange.told(own, theirs.hashes)) {
         const message = `${theirs.hashes.length} bytes of hashes instead of ${own.length}`;
         return this.#end({ kind: 'failed', why: 'malformed', message });
       }
-      this.#counts.progress = comparison.progress;
-      this.#counts.partitionsCompared = Math.round(comparison.progress * shared.length);
+      this.#counts.progress = exchange.progress;
+      this.#counts.partitionsCompared = Math.round(exchange.progress * shared.length);
     }
   }
 
   /** Begins to compare the keys under leaves. Resolves when there is room for another partition. */
   async #compareLater(partition: PartitionId, leaves: readonly number[]): Promise<void> {
-    while (this.#lanes.size >= lanesMax) await Promise.race(this.#lanes);
-    const lane = this.#compareKeys(partition, leaves)
+    while (this.#workers.size >= workersMax) await Promise.race(this.#workers);
+    const worker = this.#compareKeys(partition, leaves)
       .catch((error: unknown) => {
         this.#thrown ??= { error };
       })
-      .finally(() => this.#lanes.delete(lane));
-    this.#lanes.add(lane);
+      .finally(() => this.#workers.delete(worker));
+    this.#workers.add(worker);
   }
 
   async #compareKeys(partition: PartitionId, leaves: readonly number[]): Promise<void> {

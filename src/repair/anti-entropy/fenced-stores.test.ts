@@ -1,13 +1,13 @@
 import { crc32 } from 'node:zlib';
 import { beforeEach, expect, test } from 'vitest';
 import { nodeId } from '../../core/identity.ts';
-import type { GreetingStore } from '../../core/membership/store-process.ts';
+import type { HandshakeStore } from '../../core/membership/store-process.ts';
 import type { FencedStore } from '../../core/repair/store-fence.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import { ComparisonStore } from '../../storage/stores/exchange-store.ts';
+import { ExchangeStore } from '../../storage/stores/exchange-store.ts';
 import { GroupCommit } from '../../storage/engines/group-commit.ts';
 import { openMemoryEngine } from '../../storage/engines/memory.ts';
-import { type ComparisonLog, openComparisonLog } from './exchange-log.ts';
+import { type ExchangeLog, openExchangeLog } from './exchange-log.ts';
 
 const graceMs = 1_600;
 const n3 = nodeId('n3');
@@ -16,34 +16,34 @@ const replication = 3;
 let nowMs: number;
 let mark: number;
 let commit: GroupCommit;
-let store: ComparisonStore;
-let log: ComparisonLog;
+let store: ExchangeStore;
+let log: ExchangeLog;
 beforeEach(async () => {
   nowMs = 10_000;
   mark = 1;
   const engine = openMemoryEngine();
   commit = new GroupCommit({ engine, env: systemEnv() });
-  store = new ComparisonStore({ engine, crc32, commit });
+  store = new ExchangeStore({ engine, crc32, commit });
   log = await open();
 });
 
-function open(): Promise<ComparisonLog> {
+function open(): Promise<ExchangeLog> {
   const onError = (error: unknown): void => {
     throw error;
   };
-  return openComparisonLog(
+  return openExchangeLog(
     { store, runningMs: () => nowMs, storedMark: () => mark++, others: () => [nodeId('n2'), n3], onError },
     { graceMs },
   );
 }
 
 let generation = 0;
-function opened(replicaId: number, openedAtMark: number, over: Partial<GreetingStore> = {}): GreetingStore {
+function opened(replicaId: number, openedAtMark: number, over: Partial<HandshakeStore> = {}): HandshakeStore {
   return { replicaId, generation: ++generation, openedAtMark, formerReplicaId: 0, formerMark: 0, ...over };
 }
 
 /** A comparison with the process ends well, and collection comes to rely on it. */
-async function relyOn(process: GreetingStore, peerMark: number): Promise<void> {
+async function relyOn(process: HandshakeStore, peerMark: number): Promise<void> {
   const relied = log.counters.reliedOn;
   log.told(n3, replication, { startedAtMs: nowMs, process, peerMark });
   for (let step = 0; step < 3; step++) {
@@ -128,19 +128,19 @@ test('a node that is to own partitions refuses the stores that the present owner
 
   const engine = openMemoryEngine();
   commit = new GroupCommit({ engine, env: systemEnv() });
-  store = new ComparisonStore({ engine, crc32, commit });
+  store = new ExchangeStore({ engine, crc32, commit });
   const next = await open();
   // The node has got a third disk since, and the next owner knows only that.
   next.greeted(n3, opened(3, 350));
   await next.takeFences([...told, { ...(told[0] as FencedStore), node: nodeId('gone') }]);
-  for (const judge of [next, await open()]) {
-    expect(judge.greeted(n3, opened(1, 400))).toContain('older than deletions');
-    expect(judge.greeted(n3, opened(2, 299))).toContain('older than deletions');
-    expect(judge.greeted(n3, opened(4, 299))).toContain('older than deletions');
-    expect(judge.greeted(n3, opened(2, 300))).toBeUndefined();
-    expect(judge.greeted(n3, opened(3, 350))).toBeUndefined();
-    expect(judge.lastStoreOf(n3)).toBe(3);
-    expect(judge.fences().map(({ process, mark }) => [process.replicaId, mark])).toEqual(fenced);
+  for (const check of [next, await open()]) {
+    expect(check.greeted(n3, opened(1, 400))).toContain('older than deletions');
+    expect(check.greeted(n3, opened(2, 299))).toContain('older than deletions');
+    expect(check.greeted(n3, opened(4, 299))).toContain('older than deletions');
+    expect(check.greeted(n3, opened(2, 300))).toBeUndefined();
+    expect(check.greeted(n3, opened(3, 350))).toBeUndefined();
+    expect(check.lastStoreOf(n3)).toBe(3);
+    expect(check.fences().map(({ process, mark }) => [process.replicaId, mark])).toEqual(fenced);
   }
   // A fence that is less strict takes nothing back.
   await next.takeFences([{ node: n3, process: second, mark: 200 }]);

@@ -11,7 +11,7 @@ import type { TreeRebuild } from './tree-rebuild.ts';
 export interface HeldPartition {
   readonly id: PartitionId;
   /** The trees that this node has to keep complete: those with a replication for which it holds the partition. */
-  homeIn: readonly number[];
+  replicaIn: readonly number[];
   /** One for each replication. */
   trees: readonly PartitionTree[];
   /** The index of this partition in the tables. */
@@ -38,7 +38,7 @@ export interface HeldPartition {
 export function emptyPartition(id: PartitionId): HeldPartition {
   return {
     id,
-    homeIn: [],
+    replicaIn: [],
     trees: [],
     slot: 0,
     built: false,

@@ -93,7 +93,7 @@ export class HeldPartitions {
     held.built = true;
     held.doubted = [];
     if (wasComplete) return;
-    for (const tree of held.homeIn) this.#incomplete[tree] = (this.#incomplete[tree] as number) - 1;
+    for (const tree of held.replicaIn) this.#incomplete[tree] = (this.#incomplete[tree] as number) - 1;
   }
 
   /** Notes that nothing is left of the buckets with these replications. */
@@ -142,23 +142,23 @@ export class HeldPartitions {
       held.rebuild = undefined;
     }
     this.#incomplete = this.#buckets.replications.map(
-      (_, tree) => this.#all.filter((held) => held.homeIn.includes(tree) && !isComplete(held)).length,
+      (_, tree) => this.#all.filter((held) => held.replicaIn.includes(tree) && !isComplete(held)).length,
     );
     return { gone, areRulesNew: doubted.length > 0 };
   }
 
   #heldNow(before: readonly (HeldPartition | undefined)[]): readonly (HeldPartition | undefined)[] {
-    const homeIn: number[][] = [];
+    const replicaIn: number[][] = [];
     for (const [tree, list] of this.#lists.entries()) {
       for (const id of list) {
-        homeIn[id] ??= [];
-        homeIn[id].push(tree);
+        replicaIn[id] ??= [];
+        replicaIn[id].push(tree);
       }
     }
     const byId: (HeldPartition | undefined)[] = [];
-    homeIn.forEach((trees, id) => {
+    replicaIn.forEach((trees, id) => {
       const held = before[id] ?? emptyPartition(id as PartitionId);
-      held.homeIn = trees;
+      held.replicaIn = trees;
       byId[id] = held;
     });
     return byId;

@@ -6,11 +6,11 @@
 import { equalBytes } from '../../core/bytes.ts';
 import { mergeRecords } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
-import { isAgreedRecord } from '../../core/linearizable/linearizable-record-codec.ts';
+import { isLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
-import type { ComparisonPeer, Unanswered } from './exchange-peer.ts';
+import type { ExchangePeer, Unanswered } from './exchange-peer.ts';
 
 /** The part of this node's replica that a repair needs. Throws and rejects with EngineError. */
 export interface RepairedRecords {
@@ -19,7 +19,7 @@ export interface RepairedRecords {
   merge(
     recordKey: Uint8Array,
     record: Uint8Array,
-    options: { readonly sync: boolean; readonly restoreDamaged: boolean },
+    options: { readonly sync: boolean; readonly restoreCorrupt: boolean },
   ): Promise<{ readonly kind: 'merged'; readonly changed: boolean } | { readonly kind: 'damaged' }>;
 }
 
@@ -35,7 +35,7 @@ export type KeyRepair =
 
 export interface KeyRepairDependencies {
   readonly records: RepairedRecords;
-  readonly peer: ComparisonPeer;
+  readonly peer: ExchangePeer;
   /** Whether a record consists only of deletions so old that replicas may have collected it. */
   readonly isAged: (recordKey: Uint8Array, record: Uint8Array) => boolean;
 }
@@ -76,7 +76,7 @@ export async function repairKey(
 
   let changed = false;
   if (theirs.kind === 'found') {
-    const merged = await records.merge(recordKey, theirs.record, { sync: true, restoreDamaged: false });
+    const merged = await records.merge(recordKey, theirs.record, { sync: true, restoreCorrupt: false });
     if (merged.kind === 'damaged') return { kind: 'damaged' };
     changed = merged.changed;
   }
@@ -106,7 +106,7 @@ export async function handOverKey(
   const own = records.readStored(recordKey);
   if (own.kind !== 'found') return { kind: 'equal' };
   // For a linearizable key, the new owners hold everything that was decided, because under `both` nothing was decided without them.
-  if (isAgreedRecord(own.record)) return { kind: 'equal' };
+  if (isLinearizableRecord(own.record)) return { kind: 'equal' };
   const theirs = await peer.read(recordKey);
   if (theirs.kind === 'failed') return theirs;
   if (theirs.kind === 'damaged') return { kind: 'damaged' };

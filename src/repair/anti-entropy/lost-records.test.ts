@@ -6,13 +6,13 @@ const place = { recordKey: Buffer.from('default\0k'), partition: partitionId(3) 
 const graceMs = 1_000;
 
 function setUp() {
-  const state = { nowMs: 0, mark: 70, isDamaged: true, log: [] as string[] };
+  const state = { nowMs: 0, mark: 70, isCorrupt: true, log: [] as string[] };
   const records = new LostRecords(
     {
-      isDamaged: () => state.isDamaged,
+      isCorrupt: () => state.isCorrupt,
       remove: () => {
         state.log.push('remove');
-        return state.isDamaged;
+        return state.isCorrupt;
       },
       index: {
         raiseCollected: async (partition, { mark, diedMicros }) => {
@@ -43,10 +43,10 @@ test('a record is given up when it is found lost again half a grace later; hints
 test('one that was repaired or written meanwhile begins anew, and nothing is refused for it', async () => {
   const { records, state } = setUp();
   await records.lost(place);
-  state.isDamaged = false;
+  state.isCorrupt = false;
   state.nowMs = 600;
   await records.lost(place);
-  state.isDamaged = true;
+  state.isCorrupt = true;
   state.nowMs = 700;
   await records.lost(place);
   state.nowMs = 1_100;

@@ -15,7 +15,7 @@ export interface LostPlace {
 
 export interface LostRecordsDependencies<Place extends LostPlace> {
   /** Whether the record on the disk is damaged, and no change is on its way to replace it. Throws EngineError. */
-  readonly isDamaged: (place: Place) => boolean;
+  readonly isCorrupt: (place: Place) => boolean;
   /** Removes the record if it is still damaged. Throws EngineError. */
   readonly remove: (place: Place) => boolean;
   readonly index: Pick<TombstoneStore, 'raiseCollected'>;
@@ -49,9 +49,9 @@ export class LostRecords<Place extends LostPlace> {
    * collection. A newer hint may be the only copy of a write at ANY. Rejects with EngineError.
    */
   async lost(place: Place): Promise<void> {
-    const { isDamaged, remove, index, storedMark, hybridMicros, runningMs, onGivenUp } = this.#deps;
+    const { isCorrupt, remove, index, storedMark, hybridMicros, runningMs, onGivenUp } = this.#deps;
     const name = mapKeyOf(place.recordKey);
-    if (!isDamaged(place)) {
+    if (!isCorrupt(place)) {
       this.#found.delete(name);
       return;
     }

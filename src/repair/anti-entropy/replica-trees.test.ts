@@ -3,7 +3,7 @@ import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.
 import {
   type BucketPlace,
   buckets,
-  isHomeOf,
+  isReplicaOf,
   partitions,
   peers,
   placeOf,
@@ -27,7 +27,7 @@ const [peer] = peers as [(typeof peers)[number]];
 
 /** Places whose partition this node is a home of. */
 function places(count: number): readonly BucketPlace[] {
-  return Array.from({ length: count }, (_, key) => placeOf(key)).filter(isHomeOf);
+  return Array.from({ length: count }, (_, key) => placeOf(key)).filter(isReplicaOf);
 }
 
 async function fill(node: TreeNode, all: readonly BucketPlace[]): Promise<void> {

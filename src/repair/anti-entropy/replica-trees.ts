@@ -8,7 +8,7 @@ import { mapKeyOf } from '../../core/bytes.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { type Hash64, partitionOf, tokenOf } from '../../core/layout/token.ts';
 import {
-  damagedDigest,
+  corruptDigest,
   elementHash,
   leafOf,
   type PartitionTree,
@@ -26,7 +26,7 @@ import { type LeafListing, listLeaves } from './leaf-listing.ts';
 import { storeQuiet } from './store-quiet.ts';
 import type { TreeProgress } from './tree-progress.ts';
 import {
-  damagedMax,
+  corruptMax,
   type ScannedRecords,
   TreeRebuild,
   type TreeRebuildDependencies,
@@ -232,7 +232,7 @@ export class ReplicaTrees implements ComparedTrees {
     const token = keyHash64(place.recordKey);
     const leaf = leafOf(token, this.#options.partitions);
     if (before !== undefined) {
-      const element = elementHash(token, before === 'damaged' ? damagedDigest : hash64(before));
+      const element = elementHash(token, before === 'damaged' ? corruptDigest : hash64(before));
       table.toggle(held.slot, leaf, element);
       rebuild?.trees[tree]?.toggle(leaf, element);
     }
@@ -279,9 +279,9 @@ export class ReplicaTrees implements ComparedTrees {
   damaged(recordKey: Uint8Array): void {
     const held = this.#held.of(partitionOf(tokenOf(this.#deps.hash64, recordKey), this.#options.partitions));
     if (held === undefined || held.rebuild !== undefined) return;
-    const { damaged = new Set() } = held;
+    const { damaged: corrupt = new Set() } = held;
     // What the last walk through the partition found damaged is counted so. With too many, those that rot later wait for the next.
-    if (damaged.size < damagedMax && !damaged.has(mapKeyOf(recordKey))) this.#enqueue(held.id);
+    if (corrupt.size < corruptMax && !corrupt.has(mapKeyOf(recordKey))) this.#enqueue(held.id);
   }
 
   ready(replication: number): boolean {

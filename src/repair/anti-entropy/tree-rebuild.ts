@@ -8,7 +8,7 @@ import { mapKeyOf } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
 import {
-  damagedDigest,
+  corruptDigest,
   elementHash,
   leafOf,
   PartitionTree,
@@ -50,7 +50,7 @@ export interface TreeRebuildDependencies {
 /** The number of keys that are read before the throttle is asked again. */
 const keysPerSlice = 256;
 /** The most damaged records of a partition that are remembered. */
-export const damagedMax = 100;
+export const corruptMax = 100;
 
 /** The trees of one partition while they are built. */
 export class TreeRebuild {
@@ -59,7 +59,7 @@ export class TreeRebuild {
   readonly #deps: TreeRebuildDependencies;
   readonly #partitions: number;
   #keys = 0;
-  readonly #damaged = new Set<string>();
+  readonly #corrupt = new Set<string>();
 
   constructor(
     partition: PartitionId,
@@ -77,9 +77,9 @@ export class TreeRebuild {
     return this.#keys;
   }
 
-  /** The keys of those among them that failed their checksum, by `mapKeyOf`, up to `damagedMax`. `undefined`: none did. */
+  /** The keys of those among them that failed their checksum, by `mapKeyOf`, up to `corruptMax`. `undefined`: none did. */
   get damaged(): ReadonlySet<string> | undefined {
-    return this.#damaged.size === 0 ? undefined : this.#damaged;
+    return this.#corrupt.size === 0 ? undefined : this.#corrupt;
   }
 
   /**
@@ -136,8 +136,8 @@ export class TreeRebuild {
         this.#deps.onRead?.(recordKey, read.record);
         return;
       case 'damaged':
-        if (this.#damaged.size < damagedMax) this.#damaged.add(mapKeyOf(recordKey));
-        this.#add(recordKey, damagedDigest);
+        if (this.#corrupt.size < corruptMax) this.#corrupt.add(mapKeyOf(recordKey));
+        this.#add(recordKey, corruptDigest);
         return;
       case 'absent':
         return;

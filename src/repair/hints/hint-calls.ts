@@ -13,7 +13,7 @@ import type { HintKeeper } from './hint-keeper.ts';
 
 export interface HintCallsDependencies {
   readonly self: NodeId;
-  readonly keeper: Pick<HintKeeper, 'standIn'>;
+  readonly keeper: Pick<HintKeeper, 'fallbackNode'>;
   readonly buckets: ReadonlyMap<string, Bucket>;
   readonly isMember: (node: NodeId) => boolean;
 }
@@ -34,7 +34,7 @@ export function hintCalls(dependencies: HintCallsDependencies): Pick<PeerCallHan
     if (bucket === undefined) throw new MalformedError('a record key of no bucket of this cluster');
     // A record that cannot be decoded would wait here until its target refused it.
     decodeRecord(record, crc32);
-    return await keeper.standIn(target, { recordKey, bucket }, record, targetMark);
+    return await keeper.fallbackNode(target, { recordKey, bucket }, record, targetMark);
   };
   return {
     keepHint: ({ target, key, record, targetMark }) =>

@@ -93,7 +93,7 @@ export class HintKeeper {
   /**
    * Keeps a record for a home that another node could not reach. A node that is leaving has no room. Rejects with EngineError.
    */
-  standIn(
+  fallbackNode(
     target: NodeId,
     { recordKey, bucket }: HintedKey,
     record: Uint8Array,

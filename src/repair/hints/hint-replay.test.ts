@@ -32,12 +32,12 @@ test('an unconfirmed hint stays, and is tried again', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
-  targets.a.answer = 'unreachable';
+  targets.a.response = 'unreachable';
   const { look } = startReplay(store.hints, targets);
   await look();
   await look();
   expect([targets.a.deliveries, store.hints.targets().get(a)?.count]).toEqual([2, 1]);
-  targets.a.answer = 'confirmed';
+  targets.a.response = 'confirmed';
   await look();
   expect([targets.a.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
@@ -47,9 +47,9 @@ test('a hint that is refused does not hold back those behind it', async () => {
   for (const name of ['k1', 'k2', 'k3']) await store.write(name, 'v');
   const targets = { a: new Target(), b: new Target() };
   targets.a.before = async (recordKey) => {
-    targets.a.answer = Buffer.from(recordKey).toString().endsWith('k1') ? 'refused' : 'confirmed';
+    targets.a.response = Buffer.from(recordKey).toString().endsWith('k1') ? 'refused' : 'confirmed';
   };
-  const { look, replayed, refused } = startReplay(store.hints, targets, { inFlightMax: 1 });
+  const { look, replayed, refused: rejected } = startReplay(store.hints, targets, { inFlightMax: 1 });
   await look();
   await look();
   expect([targets.a.values('k1'), targets.a.values('k2'), targets.a.values('k3')]).toEqual([
@@ -60,7 +60,7 @@ test('a hint that is refused does not hold back those behind it', async () => {
   expect(store.hints.targets().get(a)?.count).toBe(1);
   expect(replayed.filter((line) => line.startsWith('a'))).toEqual(['a 2']);
   // Somebody is told each time: the target's record has to be repaired before it takes the hint.
-  expect(refused).toEqual([`default\0k1`, `default\0k1`]);
+  expect(rejected).toEqual([`default\0k1`, `default\0k1`]);
 });
 
 test('a target that refuses all it is handed is tried more and more rarely, until it takes something or was away', async () => {
@@ -68,8 +68,8 @@ test('a target that refuses all it is handed is tried more and more rarely, unti
   for (const name of ['k1', 'k2']) await store.write(name, 'v');
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  targets.a.answer = 'refused';
-  const { look, refused } = startReplay(store.hints, targets);
+  targets.a.response = 'refused';
+  const { look, refused: rejected } = startReplay(store.hints, targets);
   const triesWithin = async (seconds: number): Promise<number> => {
     const before = targets.a.deliveries;
     for (let i = 0; i < 2 * seconds; i++) await look();
@@ -79,14 +79,14 @@ test('a target that refuses all it is handed is tried more and more rarely, unti
   expect(await triesWithin(30)).toBe(5);
   expect(await triesWithin(32)).toBe(2);
   expect(await triesWithin(60)).toBe(2);
-  expect(refused.length).toBe(18);
+  expect(rejected.length).toBe(18);
   targets.a.up = false;
   await look();
   targets.a.up = true;
   expect(await triesWithin(3)).toBe(2);
   // k1 is repaired, and the target takes hints again: what it refuses now is tried as soon as at first.
   targets.a.before = async (recordKey) => {
-    targets.a.answer = Buffer.from(recordKey).toString().endsWith('k1') ? 'confirmed' : 'refused';
+    targets.a.response = Buffer.from(recordKey).toString().endsWith('k1') ? 'confirmed' : 'refused';
   };
   await look();
   expect([targets.a.values('k1'), store.hints.targets().get(a)?.count]).toEqual([['v'], 1]);
@@ -227,7 +227,7 @@ test('a hint that may be older than deletions which its target has collected is 
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  targets.a.answer = 'outdated';
+  targets.a.response = 'outdated';
   const { look, dropped, replayed } = startReplay(store.hints, targets);
   await look();
   expect([dropped, replayed, store.hints.targets().get(a)]).toEqual([['a outdated'], [], undefined]);
@@ -240,8 +240,8 @@ test('of dropped hints that count somebody is told: how many for each target, on
   await keep(store, 'k3', record);
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  targets.a.answer = 'outdated';
-  targets.b.answer = 'outdated';
+  targets.a.response = 'outdated';
+  targets.b.response = 'outdated';
   const { look, replay, dropped, countedDropped } = startReplay(store.hints, targets);
   await look();
   expect([dropped.length, countedDropped]).toEqual([3, []]);
@@ -258,7 +258,7 @@ test('what only this node knows cannot be older than any deletion: it goes with 
   await store.write('k', 'v');
   await keep(store, 'other', written(await store.write('x', 'v')).record);
   const targets = { a: new Target(), b: new Target() };
-  targets.a.answer = 'unreachable';
+  targets.a.response = 'unreachable';
   targets.b.up = false;
   const { look } = startReplay(store.hints, targets, { inFlightMax: 1, homes: [a, b] });
   await look();
@@ -267,7 +267,7 @@ test('what only this node knows cannot be older than any deletion: it goes with 
   expect(store.hints.get(b, keyOf('k'))).toMatchObject({ unsent: false, receiverMark: 42 });
   expect(store.hints.get(b, keyOf('x'))).toMatchObject({ unsent: true, receiverMark: 7 });
   // A hint that another node had taken before goes with the mark of its time.
-  targets.a.answer = 'confirmed';
+  targets.a.response = 'confirmed';
   await look();
   expect(targets.a.marks.slice(1).sort()).toEqual([3, 42, 42]);
 });
@@ -357,7 +357,7 @@ test('a hint whose target is no home of the key any more goes to the homes, and 
   const c = nodeId('c');
   const targets = { a: new Target(), b: new Target(), c: new Target() };
   targets.a.up = false;
-  targets.c.answer = 'unreachable';
+  targets.c.response = 'unreachable';
   const { look } = startReplay(store.hints, targets, { homes: [b, c] });
   await look();
   expect([targets.a.deliveries, targets.b.values('k'), store.hints.targets().get(a)?.count]).toEqual([
@@ -367,7 +367,7 @@ test('a hint whose target is no home of the key any more goes to the homes, and 
   ]);
   // The first time it cannot be older than any deletion; from then on it can, and its mark is that of another store.
   expect(targets.b.marks).not.toContain(0);
-  targets.c.answer = 'confirmed';
+  targets.c.response = 'confirmed';
   targets.a.up = true;
   await look();
   expect(targets.b.marks).toContain(0);
@@ -400,7 +400,7 @@ test('a hint that one home has taken is not lost because another one refuses it 
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { b: new Target(), c: new Target() };
-  targets.c.answer = 'outdated';
+  targets.c.response = 'outdated';
   const { look, dropped } = startReplay(store.hints, targets, { homes: [b, nodeId('c')] });
   await look();
   expect([targets.b.values('k'), store.hints.targets().get(a), dropped]).toEqual([['v'], undefined, []]);

@@ -15,8 +15,8 @@ import type { Env, Timer } from '../../env/env.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';
 import type { DroppedHint } from './hint-keeper.ts';
-import { RefusingTargets } from './rejecting-targets.ts';
-import { StraySearch } from './misplaced-hints.ts';
+import { RejectingTargets } from './rejecting-targets.ts';
+import { MisplacedHints } from './misplaced-hints.ts';
 
 /** The part of a hint that its target gets. */
 export type HandedHint = Pick<Hint, 'recordKey' | 'record' | 'receiverMark'>;
@@ -29,8 +29,8 @@ export interface HintReplayDependencies {
   /** Whether a member was declared lost. Writes still count hints for it, and these all go to other nodes. */
   readonly isLost: (node: NodeId) => boolean;
   /** The homes of a key. `undefined`: its bucket no longer exists. */
-  readonly homesOf: (recordKey: Uint8Array) => readonly NodeId[] | undefined;
-  /** The number of the cluster map by which `homesOf` answers. */
+  readonly replicasOf: (recordKey: Uint8Array) => readonly NodeId[] | undefined;
+  /** The number of the cluster map by which `replicasOf` answers. */
   readonly mapNumber: () => number;
   /** The newest known mark of a node's store. 0: none is known. */
   readonly markOf: (node: NodeId) => number;
@@ -47,7 +47,7 @@ export interface HintReplayDependencies {
    * Called for a hint that was refused. It will always be refused until somebody repairs its key, and perhaps nobody reads the
    * key.
    */
-  readonly onRefused: (recordKey: Uint8Array) => void;
+  readonly onRejected: (recordKey: Uint8Array) => void;
   readonly onDropped: (target: NodeId, why: DroppedHint) => void;
   /** Called at most once a minute for each target for which hints were dropped that a client was told count. */
   readonly onCountedDropped: (target: NodeId, count: number) => void;
@@ -104,8 +104,8 @@ export class HintReplay {
   readonly #options: HintReplayOptions;
   readonly #running = new Map<NodeId, Promise<void>>();
   readonly #rates = new Map<NodeId, TokenBucket>();
-  readonly #refusing: RefusingTargets;
-  readonly #strays: StraySearch;
+  readonly #rejecting: RejectingTargets;
+  readonly #strays: MisplacedHints;
   /** For each target, the place in the order of age up to which only hints are left that never become too old. */
   readonly #swept = new Map<NodeId, HintOrder>();
   readonly #sleepers = new Set<() => void>();
@@ -119,8 +119,8 @@ export class HintReplay {
   constructor(dependencies: HintReplayDependencies, options: HintReplayOptions) {
     this.#deps = dependencies;
     this.#options = options;
-    this.#refusing = new RefusingTargets(dependencies, options.intervalMs);
-    this.#strays = new StraySearch(dependencies, options.writesEndMs);
+    this.#rejecting = new RejectingTargets(dependencies, options.intervalMs);
+    this.#strays = new MisplacedHints(dependencies, options.writesEndMs);
   }
 
   start(): void {
@@ -145,8 +145,8 @@ export class HintReplay {
   }
 
   /** How long none of a target's hints was taken while some were refused, in milliseconds. */
-  refusedMs(target: NodeId): number {
-    return this.#refusing.refusedMs(target);
+  rejectedMs(target: NodeId): number {
+    return this.#rejecting.rejectedMs(target);
   }
 
   /** Begins nothing more. Resolves when the hints under way have been confirmed or given up. Then the store may be closed. */
@@ -160,9 +160,9 @@ export class HintReplay {
 
   #look(): void {
     const { hints, isUp, isMember } = this.#deps;
-    this.#refusing.forgetAbsent();
+    this.#rejecting.forgetAbsent();
     for (const target of hints.targets().keys()) {
-      if (this.#running.has(target) || this.#refusing.isPaused(target)) continue;
+      if (this.#running.has(target) || this.#rejecting.isPaused(target)) continue;
       if (isMember(target) && isUp(target)) this.#run(target, true);
       else if (this.#strays.begin(target)) this.#run(target, false);
     }
@@ -183,7 +183,7 @@ export class HintReplay {
       .catch(this.#deps.onError)
       .finally(() => {
         this.#running.delete(target);
-        this.#refusing.ended(target, { ...run, isUp });
+        this.#rejecting.ended(target, { ...run, isUp });
         if (run.count > 0) this.#deps.onReplayed(target, run.count);
       });
     this.#running.set(target, done);
@@ -192,12 +192,12 @@ export class HintReplay {
   async #replay(target: NodeId, isUp: boolean, run: Run): Promise<void> {
     try {
       for await (const hint of this.#hintsOf(target)) {
-        const homes = this.#deps.homesOf(hint.recordKey);
-        if (homes === undefined) {
+        const replicas = this.#deps.replicasOf(hint.recordKey);
+        if (replicas === undefined) {
           await this.#drop(target, hint, 'no-bucket');
           continue;
         }
-        if (homes.includes(target) && !isUp) continue;
+        if (replicas.includes(target) && !isUp) continue;
         await this.#admitted(target, hint, run);
         if (run.ended || this.#stopped) break;
         this.#sendCurrent(target, hint.recordKey, isUp, run);
@@ -253,20 +253,20 @@ export class HintReplay {
    */
   #sendCurrent(target: NodeId, recordKey: Uint8Array, isUp: boolean, run: Run): void {
     const hint = this.#deps.hints.get(target, recordKey);
-    const homes = this.#deps.homesOf(recordKey);
-    if (hint === undefined || homes === undefined) return;
-    const isHome = homes.includes(target);
-    if (isHome && !isUp) return;
-    this.#send(target, { ...hint, recordKey }, isHome ? undefined : homes, run);
+    const replicas = this.#deps.replicasOf(recordKey);
+    if (hint === undefined || replicas === undefined) return;
+    const isReplica = replicas.includes(target);
+    if (isReplica && !isUp) return;
+    this.#send(target, { ...hint, recordKey }, isReplica ? undefined : replicas, run);
   }
 
   /** `homes`: who gets the hint if the target is no longer a home of the key. */
-  #send(target: NodeId, hint: Hint, homes: readonly NodeId[] | undefined, run: Run): void {
+  #send(target: NodeId, hint: Hint, replicas: readonly NodeId[] | undefined, run: Run): void {
     const bytes = bytesOf(hint);
     run.inFlight++;
     run.bytesInFlight += bytes;
-    this.#deliver(target, hint, homes)
-      .then((delivery) => this.#delivered(target, hint, delivery, homes === undefined, run))
+    this.#deliver(target, hint, replicas)
+      .then((delivery) => this.#delivered(target, hint, delivery, replicas === undefined, run))
       .catch((error: unknown) => {
         run.ended = true;
         this.#deps.onError(error);
@@ -278,23 +278,23 @@ export class HintReplay {
       });
   }
 
-  async #deliver(target: NodeId, hint: Hint, homes: readonly NodeId[] | undefined): Promise<HintDelivery> {
+  async #deliver(target: NodeId, hint: Hint, replicas: readonly NodeId[] | undefined): Promise<HintDelivery> {
     const { hints, isUp, deliver, markOf, isSettled } = this.#deps;
     const { recordKey, record } = hint;
     // Read now, because there may be another map when the hint has been marked as sent.
     const mapNumber = this.#deps.mapNumber();
     const isUnsent = hint.unsent && !isSettled(record);
     // The hint has marks for its target only, so it should reach a home at the first attempt.
-    if (isUnsent && homes?.every((home) => !isUp(home)) === true) return 'unreachable';
+    if (isUnsent && replicas?.every((replica) => !isUp(replica)) === true) return 'unreachable';
     // For a hint that was sent before, the mark is that of another store.
-    const marked = homes?.map((home) => ({ home, receiverMark: isUnsent ? markOf(home) : 0 }));
+    const marked = replicas?.map((replica) => ({ home: replica, receiverMark: isUnsent ? markOf(replica) : 0 }));
     if (isUnsent) await this.#aboutToSend(target, hint);
     if (marked === undefined) {
       const { receiverMark } = hint.unsent ? (hints.get(target, recordKey) ?? { receiverMark: 0 }) : hint;
       return await deliver(target, { ...hint, receiverMark }, mapNumber);
     }
     const deliveries = await Promise.all(
-      marked.map(({ home, receiverMark }) => deliver(home, { ...hint, receiverMark }, mapNumber)),
+      marked.map(({ home: replica, receiverMark }) => deliver(replica, { ...hint, receiverMark }, mapNumber)),
     );
     // If one home has taken the hint, nothing is lost.
     const order = ['unreachable', 'refused', 'confirmed', 'outdated'] as const;
@@ -306,8 +306,8 @@ export class HintReplay {
    * be. That applies to its hints for all targets, because the first receiver may pass it on.
    */
   async #aboutToSend(target: NodeId, { recordKey }: Hint): Promise<void> {
-    const { hints, homesOf, markOf } = this.#deps;
-    const targets = new Set([target, ...(homesOf(recordKey) ?? [])]);
+    const { hints, replicasOf, markOf } = this.#deps;
+    const targets = new Set([target, ...(replicasOf(recordKey) ?? [])]);
     await Promise.all([...targets].map((node) => hints.aboutToSend(node, recordKey, markOf(node))));
   }
 
@@ -318,7 +318,7 @@ export class HintReplay {
     isOwn: boolean,
     run: Run,
   ): Promise<void> {
-    const { hints, env, onRefused } = this.#deps;
+    const { hints, env, onRejected } = this.#deps;
     const { recordKey, record } = hint;
     switch (delivery) {
       case 'unreachable':
@@ -330,7 +330,7 @@ export class HintReplay {
         // The hint stays, and does not hold back those after it.
         run.refused++;
         if (!isOwn) this.#strays.leave(target);
-        onRefused(recordKey);
+        onRejected(recordKey);
         return;
       case 'outdated':
         await this.#drop(target, hint, 'outdated');

@@ -3,7 +3,7 @@ import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
 import { a, b, keep, openStore, written } from '../../../test/support/services/hinting-node.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import { HintHandover } from './hint-transfer.ts';
+import { HintTransfer } from './hint-transfer.ts';
 
 /** Hints for `a` and `b`. Only those for keys that begin with `due` have to go. */
 async function start(isDueLater = true) {
@@ -12,7 +12,7 @@ async function start(isDueLater = true) {
   const targets = { a: new Target(), b: new Target() };
   const replaying = startReplay(store.hints, targets, { env });
   const givenUp: string[] = [];
-  const handover = new HintHandover({
+  const transfer = new HintTransfer({
     hints: store.hints,
     replay: replaying.replay,
     isDue: (recordKey) => Buffer.from(recordKey).toString().includes('due'),
@@ -24,14 +24,14 @@ async function start(isDueLater = true) {
     store,
     targets,
     look: replaying.look,
-    handover,
+    handover: transfer,
     givenUp,
-    left: () => handover.waitsFor(() => false),
+    left: () => transfer.waitsFor(() => false),
   };
 }
 
 test('hints that count are waited for until their targets have them, and only those that are due', async () => {
-  const { store, targets, look, handover, left } = await start();
+  const { store, targets, look, handover: transfer, left } = await start();
   const { record } = written(await store.write('other', 'v'));
   await keep(store, 'due-later', record, { target: b });
   expect(await left()).toBeUndefined();
@@ -45,14 +45,14 @@ test('hints that count are waited for until their targets have them, and only th
   targets.b.up = true;
   await look();
   expect(await left()).toBeUndefined();
-  handover.layoutChanged();
+  transfer.layoutChanged();
   expect(await left()).toBeUndefined();
 });
 
 test('hints that are refused for a minute hold nothing up, and somebody is told once', async () => {
-  const { store, targets, look, handover, givenUp, left } = await start();
+  const { store, targets, look, handover: transfer, givenUp, left } = await start();
   await store.write('due', 'v');
-  targets.a.answer = 'refused';
+  targets.a.response = 'refused';
   const passMinute = async (): Promise<void> => {
     for (let i = 0; i < 120; i++) await look();
   };
@@ -60,15 +60,15 @@ test('hints that are refused for a minute hold nothing up, and somebody is told 
   expect(await left()).toBe(a);
   await passMinute();
   for (let i = 0; i < 2; i++) expect([await left(), givenUp]).toEqual([undefined, ['a']]);
-  handover.layoutChanged();
+  transfer.layoutChanged();
   await left();
   expect(givenUp).toEqual(['a', 'a']);
   // An unreachable target is no reason to leave its hints behind.
-  targets.a.answer = 'confirmed';
+  targets.a.response = 'confirmed';
   await passMinute();
   await store.write('due', 'v');
-  targets.a.answer = 'unreachable';
-  handover.layoutChanged();
+  targets.a.response = 'unreachable';
+  transfer.layoutChanged();
   await passMinute();
   expect(await left()).toBe(a);
 });
@@ -76,7 +76,7 @@ test('hints that are refused for a minute hold nothing up, and somebody is told 
 test('a target that refused its hints and then went away is waited for', async () => {
   const { store, targets, look, givenUp, left } = await start();
   await store.write('due', 'v');
-  targets.a.answer = 'refused';
+  targets.a.response = 'refused';
   targets.b.up = false;
   await look();
   targets.a.up = false;
@@ -98,13 +98,13 @@ test('hints that come while a change waits do not hold it up, unless the node le
     [false, undefined],
     [true, a],
   ] as const) {
-    const { store, handover, left } = await start(isDueLater);
+    const { store, handover: transfer, left } = await start(isDueLater);
     expect(await left()).toBeUndefined();
     const beganMicros = systemEnv().clock.wallMicros();
     await vi.waitUntil(() => systemEnv().clock.wallMicros() > beganMicros);
     await store.write('due', 'v');
     expect(await left()).toBe(expected);
-    handover.layoutChanged();
+    transfer.layoutChanged();
     expect(await left()).toBe(a);
   }
 });

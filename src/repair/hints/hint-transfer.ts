@@ -9,9 +9,9 @@ import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 import type { HintReplay } from './hint-replay.ts';
 
-export interface HintHandoverDependencies {
+export interface HintTransferDependencies {
   readonly hints: Pick<HintStore, 'targets' | 'oldest' | 'at' | 'onCounted'>;
-  readonly replay: Pick<HintReplay, 'refusedMs'>;
+  readonly replay: Pick<HintReplay, 'rejectedMs'>;
   /** Whether a hint for this key has to be delivered under the present map. */
   readonly isDue: (recordKey: Uint8Array) => boolean;
   /**
@@ -28,11 +28,11 @@ export interface HintHandoverDependencies {
  * Hints that are refused for this long are no longer waited for. The usual reason is a damaged record, which is repaired within
  * seconds.
  */
-const refusedMsMax = 60_000;
+const rejectedMsMax = 60_000;
 const pageSize = 128;
 
-export class HintHandover {
-  readonly #deps: HintHandoverDependencies;
+export class HintTransfer {
+  readonly #deps: HintTransferDependencies;
   /** For each target, the place in the order of age up to which no hint is due. */
   readonly #passed = new Map<NodeId, HintOrder>();
   /** For each target, the age of the oldest hint that has begun to count since its hints were last checked. */
@@ -41,7 +41,7 @@ export class HintHandover {
   #sinceMicros: number | undefined;
   readonly #givenUp = new Set<NodeId>();
 
-  constructor(dependencies: HintHandoverDependencies) {
+  constructor(dependencies: HintTransferDependencies) {
     this.#deps = dependencies;
     dependencies.hints.onCounted((target, keptAtMicros) => {
       this.#counted.set(target, Math.min(keptAtMicros, this.#counted.get(target) ?? keptAtMicros));
@@ -62,7 +62,7 @@ export class HintHandover {
     const untilMicros = isDueLater() ? Number.POSITIVE_INFINITY : this.#sinceMicros;
     for (const target of [...hints.targets().keys()]) {
       if (this.#givenUp.has(target) || !(await this.#hasDue(target, untilMicros, isStopped))) continue;
-      if (replay.refusedMs(target) < refusedMsMax) return target;
+      if (replay.rejectedMs(target) < rejectedMsMax) return target;
       this.#givenUp.add(target);
       onGivenUp(target);
     }

@@ -9,10 +9,10 @@ test('after a change of owners the hints of a target that is away are searched a
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
-  const homes = [a, b];
-  const { look, replay } = startReplay(store.hints, targets, { homes });
+  const replicas = [a, b];
+  const { look, replay } = startReplay(store.hints, targets, { homes: replicas });
   await look();
-  homes.shift();
+  replicas.shift();
   await look(60_000);
   expect([targets.b.deliveries, store.hints.targets().get(a)?.count]).toEqual([1, 1]);
   replay.layoutChanged();

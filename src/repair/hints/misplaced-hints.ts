@@ -9,19 +9,19 @@
 import type { NodeId } from '../../core/identity.ts';
 import type { Env } from '../../env/env.ts';
 
-export interface StraySearchDependencies {
+export interface MisplacedHintsDependencies {
   readonly env: Pick<Env, 'clock'>;
   readonly isMember: (node: NodeId) => boolean;
   readonly isLost: (node: NodeId) => boolean;
 }
 
 /** How often to search if there may be more strays. */
-const strayMs = 30_000;
+const misplacedMs = 30_000;
 /** The same for a target that was declared lost. */
 const lostMs = 2_000;
 
-export class StraySearch {
-  readonly #deps: StraySearchDependencies;
+export class MisplacedHints {
+  readonly #deps: MisplacedHintsDependencies;
   readonly #writesEndMs: number;
   /** When the hints of each target were last searched. */
   readonly #searchedMs = new Map<NodeId, number>();
@@ -31,7 +31,7 @@ export class StraySearch {
   #settledMs = Number.NEGATIVE_INFINITY;
 
   /** `writesEndMs`: how long after a new map a write that began before it may still leave a hint. */
-  constructor(dependencies: StraySearchDependencies, writesEndMs: number) {
+  constructor(dependencies: MisplacedHintsDependencies, writesEndMs: number) {
     this.#deps = dependencies;
     this.#writesEndMs = writesEndMs;
   }
@@ -55,7 +55,7 @@ export class StraySearch {
     const lastMs = this.#searchedMs.get(target);
     if (lastMs !== undefined) {
       const foundAll = isMember(target) && !this.#left.has(target) && lastMs >= this.#settledMs;
-      const pauseMs = isLost(target) ? lostMs : foundAll ? Number.POSITIVE_INFINITY : strayMs;
+      const pauseMs = isLost(target) ? lostMs : foundAll ? Number.POSITIVE_INFINITY : misplacedMs;
       if (nowMs < lastMs + pauseMs) return false;
     }
     this.#left.delete(target);

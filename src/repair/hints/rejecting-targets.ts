@@ -7,7 +7,7 @@ import type { NodeId } from '../../core/identity.ts';
 import type { Env } from '../../env/env.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 
-export interface RefusingTargetsDependencies {
+export interface RejectingTargetsDependencies {
   readonly hints: Pick<HintStore, 'targets'>;
   readonly env: Pick<Env, 'clock'>;
   readonly isUp: (node: NodeId) => boolean;
@@ -24,15 +24,15 @@ export interface RunResult {
 /** The pauses between attempts grow up to this. */
 const pauseMsMax = 30_000;
 
-export class RefusingTargets {
-  readonly #deps: RefusingTargetsDependencies;
+export class RejectingTargets {
+  readonly #deps: RejectingTargetsDependencies;
   readonly #firstPauseMs: number;
   readonly #pauses = new Map<NodeId, { readonly pauseMs: number; readonly untilMs: number }>();
   /** Since when all hints of a target have been refused, and whether it was up the last time. */
-  readonly #refused = new Map<NodeId, { readonly sinceMs: number; readonly wasUp: boolean }>();
+  readonly #rejected = new Map<NodeId, { readonly sinceMs: number; readonly wasUp: boolean }>();
 
   /** The first pause is twice `intervalMs`. */
-  constructor(dependencies: RefusingTargetsDependencies, intervalMs: number) {
+  constructor(dependencies: RejectingTargetsDependencies, intervalMs: number) {
     this.#deps = dependencies;
     this.#firstPauseMs = 2 * intervalMs;
   }
@@ -44,9 +44,9 @@ export class RefusingTargets {
   }
 
   /** How long none of a target's hints was taken while some were refused, in milliseconds. */
-  refusedMs(target: NodeId): number {
-    const refused = this.#refused.get(target);
-    return refused === undefined ? 0 : this.#deps.env.clock.monotonicMs() - refused.sinceMs;
+  rejectedMs(target: NodeId): number {
+    const rejected = this.#rejected.get(target);
+    return rejected === undefined ? 0 : this.#deps.env.clock.monotonicMs() - rejected.sinceMs;
   }
 
   /** Called from time to time. */
@@ -56,19 +56,19 @@ export class RefusingTargets {
       // A target that comes back may have been repaired meanwhile, and may have missed more writes.
       if (!hints.targets().has(target) || !isUp(target)) this.#pauses.delete(target);
     }
-    for (const [target, { wasUp }] of this.#refused) {
+    for (const [target, { wasUp }] of this.#rejected) {
       // A target that is away refuses nothing. Nodes that own its keys now still may.
-      if (!hints.targets().has(target) || (wasUp && !isUp(target))) this.#refused.delete(target);
+      if (!hints.targets().has(target) || (wasUp && !isUp(target))) this.#rejected.delete(target);
     }
   }
 
-  ended(target: NodeId, { confirmed, refused, isUp }: RunResult): void {
+  ended(target: NodeId, { confirmed, refused: rejected, isUp }: RunResult): void {
     if (confirmed > 0) {
       this.#pauses.delete(target);
-      this.#refused.delete(target);
-    } else if (refused > 0) {
+      this.#rejected.delete(target);
+    } else if (rejected > 0) {
       const nowMs = this.#deps.env.clock.monotonicMs();
-      this.#refused.set(target, { sinceMs: this.#refused.get(target)?.sinceMs ?? nowMs, wasUp: isUp });
+      this.#rejected.set(target, { sinceMs: this.#rejected.get(target)?.sinceMs ?? nowMs, wasUp: isUp });
       const lastMs = this.#pauses.get(target)?.pauseMs;
       const pauseMs = lastMs === undefined ? this.#firstPauseMs : Math.min(pauseMsMax, 2 * lastMs);
       this.#pauses.set(target, { pauseMs, untilMs: nowMs + pauseMs });

@@ -1,7 +1,7 @@
 /** Finds the epoch up to which this store has no write in its hints: see core/layout/settled-stores.ts. */
 
 import type { Actor } from '../../core/causality/clocks.ts';
-import { makersOf } from '../../core/causality/record.ts';
+import { coordinatingReplicasOf } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { epochPlace, storeOf } from '../../core/identity.ts';
 import { crc32 } from '../../env/crc32.ts';
@@ -25,9 +25,9 @@ export async function findSettledEpoch(dependencies: SettledEpochDependencies): 
   await flush();
   for await (const { record, counted } of hints.stored()) {
     if (!counted) continue;
-    for (const maker of makersOf(decodeRecord(record, crc32)))
-      if (storeOf(maker.replica) === storeOf(replicaId))
-        settled = Math.min(settled, epochPlace(replicaId, maker) - 1);
+    for (const coordinatingReplica of coordinatingReplicasOf(decodeRecord(record, crc32)))
+      if (storeOf(coordinatingReplica.replica) === storeOf(replicaId))
+        settled = Math.min(settled, epochPlace(replicaId, coordinatingReplica) - 1);
   }
   return settled;
 }

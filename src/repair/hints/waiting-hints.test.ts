@@ -11,11 +11,11 @@ test('a hint whose key gets another owner meanwhile goes to the new owner', asyn
   const c = nodeId('c');
   const targets = { a: new Target(), b: new Target(), c: new Target() };
   targets.b.up = false;
-  const homes = [a];
+  const replicas = [a];
   const { look } = startReplay(store.hints, targets, {
-    homes,
+    homes: replicas,
     take: async () => {
-      homes.splice(0, 1, c);
+      replicas.splice(0, 1, c);
     },
   });
   await look();

@@ -1,7 +1,7 @@
 /**
  * What the owners of a partition tell the next owners about the deletions that they have collected. A late hint for a deleted key
  * would make its old value live again. Only a node that knows of the forgotten deletion can refuse such a hint (see
- * `TombstoneJudge.outlives`), or a store that comes back in a state from before the deletion (see core/repair/store-fence.ts).
+ * `TombstonePolicy.outlives`), or a store that comes back in a state from before the deletion (see core/repair/store-fence.ts).
  */
 
 import type { NodeId, PartitionId } from '../../core/identity.ts';
@@ -9,15 +9,15 @@ import type { ChangeStep } from '../../core/cluster-map/cluster-map.ts';
 import type { Placement } from '../../core/layout/placement.ts';
 import type { FencedStore } from '../../core/repair/store-fence.ts';
 import type { TombstoneStore } from '../../storage/stores/tombstone-store.ts';
-import type { ComparisonLog } from '../anti-entropy/exchange-log.ts';
+import type { ExchangeLog } from '../anti-entropy/exchange-log.ts';
 
-export interface CollectionHandoverDependencies {
+export interface CollectionTransferDependencies {
   readonly store: Pick<TombstoneStore, 'collected' | 'raiseCollected'>;
-  readonly log: Pick<ComparisonLog, 'fences' | 'takeFences'>;
+  readonly log: Pick<ExchangeLog, 'fences' | 'takeFences'>;
   /** The step of the change of owners that is under way. */
   readonly step: () => ChangeStep | undefined;
   /** The present owners of each partition. */
-  readonly placementFor: (replication: number) => Pick<Placement, 'isHome'>;
+  readonly placementFor: (replication: number) => Pick<Placement, 'isReplica'>;
   /** The mark that this node's store holds on stable storage. */
   readonly storedMark: () => number;
 }
@@ -36,10 +36,10 @@ export interface ToldHistory {
 
 const nothing: ToldHistory = { collected: [], fences: [] };
 
-export class CollectionHandover {
-  readonly #deps: CollectionHandoverDependencies;
+export class CollectionTransfer {
+  readonly #deps: CollectionTransferDependencies;
 
-  constructor(dependencies: CollectionHandoverDependencies) {
+  constructor(dependencies: CollectionTransferDependencies) {
     this.#deps = dependencies;
   }
 
@@ -49,7 +49,7 @@ export class CollectionHandover {
     // Nodes that own the keys under `tidy` have been told before, and nothing is collected meanwhile.
     if (step() !== 'copy' && step() !== 'both') return nothing;
     const placement = placementFor(replication);
-    const next = shared.filter((partition) => !placement.isHome(partition, node));
+    const next = shared.filter((partition) => !placement.isReplica(partition, node));
     if (next.length === 0) return nothing;
     const collected = next
       .map((partition) => ({ partition, diedMicros: store.collected(partition).diedMicros }))

@@ -3,7 +3,7 @@ import { partitionId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { IndexedTombstone } from '../../storage/stores/tombstone-store.ts';
 import { TombstoneCollection } from './tombstone-collection.ts';
-import type { JudgedPlace } from './tombstone-policy.ts';
+import type { CheckedPlace } from './tombstone-policy.ts';
 
 const graceMs = 1_000;
 const nowMs = 10_000;
@@ -16,8 +16,8 @@ test('a walk reads records that are due or overdue, and asks the throttle for th
   const entries = [entry(1, nowMs - graceMs), entry(2, nowMs - graceMs + 1), entry(3, nowMs - 2 * graceMs)];
   const read: number[] = [];
   const taken: number[] = [];
-  const homes = { confirmedBeforeMs: nowMs, collectableBeforeMs: undefined, deletableBeforeMs: undefined };
-  const collection = new TombstoneCollection<JudgedPlace>(
+  const replicas = { confirmedBeforeMs: nowMs, collectableBeforeMs: undefined, deletableBeforeMs: undefined };
+  const collection = new TombstoneCollection<CheckedPlace>(
     {
       env: systemEnv(),
       index: {
@@ -25,12 +25,12 @@ test('a walk reads records that are due or overdue, and asks the throttle for th
         remove: async () => undefined,
         raiseCollected: async () => undefined,
       },
-      judge: {
+      check: {
         stateOf: () => ({ kind: 'waiting', overdue: false }),
-        comparedOf: () => ({ ...homes, collectedMark: 0 }),
+        comparedOf: () => ({ ...replicas, collectedMark: 0 }),
       },
       log: { advance: async () => undefined },
-      collectAgreed: async () => {},
+      collectLinearizable: async () => {},
       records: {
         place: (recordKey) => ({ recordKey, partition: partitionId(1), bucket: { replication: 3 } }),
         readStored: ({ recordKey }) => {
@@ -41,7 +41,7 @@ test('a walk reads records that are due or overdue, and asks the throttle for th
         remove: () => false,
       },
       runningMs: () => nowMs,
-      isHome: () => true,
+      isReplica: () => true,
       throttle: { take: async (keys) => void taken.push(keys) },
       onError: (error) => {
         throw error;

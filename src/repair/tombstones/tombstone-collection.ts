@@ -5,16 +5,16 @@
  */
 
 import { MalformedError } from '../../core/binary.ts';
-import { isAgreedRecord, mayGo } from '../../core/linearizable/linearizable-record-codec.ts';
+import { isLinearizableRecord, mayGo } from '../../core/linearizable/linearizable-record-codec.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
 import type { Collected, IndexedTombstone, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
-import type { ComparisonLog } from '../anti-entropy/exchange-log.ts';
-import type { JudgedPlace, TombstoneJudge } from './tombstone-policy.ts';
+import type { ExchangeLog } from '../anti-entropy/exchange-log.ts';
+import type { CheckedPlace, TombstonePolicy } from './tombstone-policy.ts';
 
 /** The parts of this node's records that collection needs. */
-export interface CollectedRecords<Place extends JudgedPlace> {
+export interface CollectedRecords<Place extends CheckedPlace> {
   /** Throws MalformedError for a key of no bucket. */
   place(recordKey: Uint8Array): Place;
   /** What is on the disk, collectable or not. Throws EngineError. */
@@ -25,21 +25,21 @@ export interface CollectedRecords<Place extends JudgedPlace> {
   remove(place: Place): boolean;
 }
 
-export interface TombstoneCollectionDependencies<Place extends JudgedPlace> {
+export interface TombstoneCollectionDependencies<Place extends CheckedPlace> {
   readonly env: Env;
   readonly index: Pick<TombstoneStore, 'page' | 'remove' | 'raiseCollected'>;
-  readonly judge: Pick<TombstoneJudge, 'stateOf' | 'comparedOf'>;
-  readonly log: Pick<ComparisonLog, 'advance'>;
+  readonly check: Pick<TombstonePolicy, 'stateOf' | 'comparedOf'>;
+  readonly log: Pick<ExchangeLog, 'advance'>;
   readonly records: CollectedRecords<Place>;
   readonly runningMs: () => number;
   /** Whether this node is a home of the key. It must not collect other records that it holds. */
-  readonly isHome: (place: Place) => boolean;
+  readonly isReplica: (place: Place) => boolean;
   readonly throttle: Throttle;
   /**
    * Makes the leader of a linearizable key check whether its deletion can go, and delete a value that has expired. Rejects with
    * EngineError.
    */
-  readonly collectAgreed: (place: Place, record: Uint8Array) => Promise<void>;
+  readonly collectLinearizable: (place: Place, record: Uint8Array) => Promise<void>;
   readonly onError: (error: unknown) => void;
 }
 
@@ -70,7 +70,7 @@ const passMsMin = 250;
 const lookMs = 500;
 const passMsMax = 600_000;
 
-export class TombstoneCollection<Place extends JudgedPlace> {
+export class TombstoneCollection<Place extends CheckedPlace> {
   readonly counters: CollectionCounters = {
     collected: 0,
     passes: 0,
@@ -144,20 +144,20 @@ export class TombstoneCollection<Place extends JudgedPlace> {
   }
 
   async #look(entry: IndexedTombstone, seen: { collectable: number; overdue: number }): Promise<void> {
-    const { records, judge, index, isHome, throttle } = this.#deps;
+    const { records, check, index, isReplica, throttle } = this.#deps;
     const place = placeOf(records, entry.recordKey);
     if (place === undefined) return;
     // Most entries are too young, so their records do not have to be read.
-    if (!isHome(place) || !this.#mayBeDue(entry, place)) return;
+    if (!isReplica(place) || !this.#mayBeDue(entry, place)) return;
     this.#keysRead++;
     const read = records.readStored(place);
     if (read.kind === 'damaged') return;
-    if (read.kind === 'found' && isAgreedRecord(read.record)) {
-      if (mayGo(read.record)) await this.#deps.collectAgreed(place, read.record);
+    if (read.kind === 'found' && isLinearizableRecord(read.record)) {
+      if (mayGo(read.record)) await this.#deps.collectLinearizable(place, read.record);
       else if (!records.isPending(place)) await index.remove(place.partition, place.recordKey);
       return;
     }
-    const state = read.kind === 'absent' ? ({ kind: 'alive' } as const) : judge.stateOf(place, read.record);
+    const state = read.kind === 'absent' ? ({ kind: 'alive' } as const) : check.stateOf(place, read.record);
     switch (state.kind) {
       case 'alive':
         // The record was written since, or is gone. A change on its way may have queued its own entry before it.
@@ -177,14 +177,14 @@ export class TombstoneCollection<Place extends JudgedPlace> {
 
   /** Nothing is awaited between the last check and the removal, so nothing can have changed. */
   async #delete(place: Place): Promise<void> {
-    const { records, judge, index } = this.#deps;
+    const { records, check, index } = this.#deps;
     const collected = this.#collectedBy(place);
     if (collected === undefined || this.#stopped) return;
     // This comes first. From now on, even after a crash, a hint must be refused that this deletion makes dangerous.
     await index.raiseCollected(place.partition, collected);
     const read = records.readStored(place);
     if (read.kind !== 'found') return;
-    const state = judge.stateOf(place, read.record);
+    const state = check.stateOf(place, read.record);
     if (state.kind !== 'deletable') return;
     const { mark, diedMicros } = state.collected;
     if (mark > collected.mark || diedMicros > collected.diedMicros) return;
@@ -194,7 +194,7 @@ export class TombstoneCollection<Place extends JudgedPlace> {
   #collectedBy(place: Place): Collected | undefined {
     const read = this.#deps.records.readStored(place);
     if (read.kind !== 'found') return undefined;
-    const state = this.#deps.judge.stateOf(place, read.record);
+    const state = this.#deps.check.stateOf(place, read.record);
     return state.kind === 'deletable' ? state.collected : undefined;
   }
 
@@ -204,12 +204,12 @@ export class TombstoneCollection<Place extends JudgedPlace> {
     if (livedMs < this.#graceMs) return false;
     // Not due, but overdue. These are counted for the alarm.
     if (livedMs > 2 * this.#graceMs) return true;
-    const { confirmedBeforeMs } = this.#deps.judge.comparedOf(place.partition, place.bucket.replication);
+    const { confirmedBeforeMs } = this.#deps.check.comparedOf(place.partition, place.bucket.replication);
     return confirmedBeforeMs === undefined || arrivedAtMs < confirmedBeforeMs;
   }
 }
 
-function placeOf<Place extends JudgedPlace>(
+function placeOf<Place extends CheckedPlace>(
   records: CollectedRecords<Place>,
   recordKey: Uint8Array,
 ): Place | undefined {

@@ -3,9 +3,9 @@ import { expect, test } from 'vitest';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
 import { nextReplicaId, nodeId, partitionId, replicaId } from '../../core/identity.ts';
 import type { Placement } from '../../core/layout/placement.ts';
-import { type HintedPlace, TombstoneJudge, type TombstoneJudgeDependencies } from './tombstone-policy.ts';
+import { type HintedPlace, TombstonePolicy, type TombstonePolicyDependencies } from './tombstone-policy.ts';
 
-const [self, home, stranger] = [1, 2, 3];
+const [self, replica, stranger] = [1, 2, 3];
 const place: HintedPlace = {
   recordKey: Uint8Array.of(1),
   partition: partitionId(0),
@@ -17,15 +17,15 @@ const lastWriteWins: HintedPlace = {
 };
 
 /** Node `a` with the store 1, and `b` with 2, are the homes; the store 3 is of another member. */
-const judge = new TombstoneJudge(
+const check = new TombstonePolicy(
   {
     self: nodeId('a'),
     replicaId: self,
     buckets: new Map(),
     placementFor: () => ({ homes: () => [nodeId('a'), nodeId('b')] }) as unknown as Placement,
-    log: { isElsewhere: (id: number, homes: readonly string[]) => id === stranger && homes.join() === 'b' },
+    log: { isElsewhere: (id: number, replicas: readonly string[]) => id === stranger && replicas.join() === 'b' },
     isSettled: ({ epoch }: { readonly epoch: number }) => epoch < 3,
-  } as unknown as TombstoneJudgeDependencies,
+  } as unknown as TombstonePolicyDependencies,
   { partitions: 1, graceMs: 1_000 },
 );
 
@@ -66,14 +66,14 @@ function deletionBy(id: number): Uint8Array {
 }
 
 test('a late hint may be taken where all that was collected died before it was written, and where no clock can have lied', () => {
-  expect(judge.outlives(place, recordOf(stranger), collected)).toBe(true);
-  expect(judge.outlives(place, recordOf(stranger), collectedLater)).toBe(false);
+  expect(check.outlives(place, recordOf(stranger), collected)).toBe(true);
+  expect(check.outlives(place, recordOf(stranger), collectedLater)).toBe(false);
   // Of a store that was a home once, when deletions of its writes were collected.
-  expect(judge.outlives(place, recordUnder(2, stranger), collected)).toBe(false);
-  for (const made of [[self], [home], [home, stranger]]) {
-    expect(judge.outlives(place, recordOf(...made), collected)).toBe(false);
-    expect(judge.outlives(lastWriteWins, recordOf(...made), collected)).toBe(true);
-    expect(judge.outlives(lastWriteWins, recordOf(...made), collectedLater)).toBe(false);
+  expect(check.outlives(place, recordUnder(2, stranger), collected)).toBe(false);
+  for (const made of [[self], [replica], [replica, stranger]]) {
+    expect(check.outlives(place, recordOf(...made), collected)).toBe(false);
+    expect(check.outlives(lastWriteWins, recordOf(...made), collected)).toBe(true);
+    expect(check.outlives(lastWriteWins, recordOf(...made), collectedLater)).toBe(false);
   }
 });
 
@@ -85,7 +85,7 @@ test('a deletion of this store is collected whatever its epochs are named by, an
     collectedMark: 1,
   };
   let isStrangerSettled = false;
-  const alone = new TombstoneJudge(
+  const alone = new TombstonePolicy(
     {
       self: nodeId('a'),
       replicaId: self,
@@ -97,7 +97,7 @@ test('a deletion of this store is collected whatever its epochs are named by, an
       store: { arrivedAtMs: () => 1 },
       runningMs: () => 1e9,
       hybridMicros: () => 1e12,
-    } as unknown as TombstoneJudgeDependencies,
+    } as unknown as TombstonePolicyDependencies,
     { partitions: 1, graceMs: 1_000 },
   );
   expect(alone.stateOf(place, deletionBy(self)).kind).toBe('deletable');
@@ -111,7 +111,7 @@ test('a deletion of this store is collected whatever its epochs are named by, an
 test('a deletion is overdue until its other homes have been compared with, and no longer', () => {
   const arrivedAtMs = 5_000;
   let confirmedBeforeMs: number | undefined;
-  const waiting = new TombstoneJudge(
+  const waiting = new TombstonePolicy(
     {
       self: nodeId('a'),
       replicaId: self,
@@ -126,7 +126,7 @@ test('a deletion is overdue until its other homes have been compared with, and n
       store: { arrivedAtMs: () => arrivedAtMs },
       runningMs: () => arrivedAtMs + 2_001,
       hybridMicros: () => 1e12,
-    } as unknown as TombstoneJudgeDependencies,
+    } as unknown as TombstonePolicyDependencies,
     { partitions: 1, graceMs: 1_000 },
   );
   const stateAfter = (comparedMs: number | undefined): unknown => {
@@ -143,7 +143,7 @@ test('while owners change nothing is aged or collectable, and a new map gives th
   let compared: number | undefined = 90_000;
   const nowMs = 100_000;
   const buckets = new Map([['default', { replication: 2 }]]);
-  const changing = new TombstoneJudge(
+  const changing = new TombstonePolicy(
     {
       self: nodeId('a'),
       replicaId: self,
@@ -163,7 +163,7 @@ test('while owners change nothing is aged or collectable, and a new map gives th
       store: { arrivedAtMs: () => 1 },
       runningMs: () => nowMs,
       hybridMicros: () => 1e12,
-    } as unknown as TombstoneJudgeDependencies,
+    } as unknown as TombstonePolicyDependencies,
     { partitions: 1, graceMs: 1_000 },
   );
   const recordKey = new TextEncoder().encode('default\0key');
@@ -195,7 +195,7 @@ test('while owners change nothing is aged or collectable, and a new map gives th
 
 test('deletions that wait for a slow disk are not all looked up again for each further one', () => {
   let lookups = 0;
-  const busy = new TombstoneJudge(
+  const busy = new TombstonePolicy(
     {
       buckets: new Map(),
       store: { put: async () => undefined },
@@ -204,7 +204,7 @@ test('deletions that wait for a slow disk are not all looked up again for each f
         lookups++;
         return true;
       },
-    } as unknown as TombstoneJudgeDependencies,
+    } as unknown as TombstonePolicyDependencies,
     { partitions: 1, graceMs: 1_000 },
   );
   const count = 10_000;

@@ -12,7 +12,7 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import type { Placement } from '../../core/layout/placement.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { type Hash64, partitionOf, tokenOf } from '../../core/layout/token.ts';
-import { isAgreedRecord, mayGo } from '../../core/linearizable/linearizable-record-codec.ts';
+import { isLinearizableRecord, mayGo } from '../../core/linearizable/linearizable-record-codec.ts';
 import {
   type Death,
   deathOfEncoded,
@@ -26,9 +26,9 @@ import {
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
-import type { ComparisonLog, HomesCompared } from '../anti-entropy/exchange-log.ts';
+import type { ExchangeLog, ReplicasCompared } from '../anti-entropy/exchange-log.ts';
 
-export interface TombstoneJudgeDependencies {
+export interface TombstonePolicyDependencies {
   readonly self: NodeId;
   readonly hash64: Hash64;
   readonly buckets: ReadonlyMap<string, Pick<Bucket, 'replication'>>;
@@ -36,7 +36,7 @@ export interface TombstoneJudgeDependencies {
   /** Whether owners are changing. Then nodes other than the homes may hold a key, and nothing about it may be forgotten. */
   readonly ownersChange: () => boolean;
   readonly store: Pick<TombstoneStore, 'put' | 'remove' | 'arrivedAtMs'>;
-  readonly log: Pick<ComparisonLog, 'of' | 'mayBeElsewhere' | 'isElsewhere'>;
+  readonly log: Pick<ExchangeLog, 'of' | 'mayBeElsewhere' | 'isElsewhere'>;
   /** Whether the actor's store keeps no write of this actor that nobody else has seen: see `SettledStore`. */
   readonly isSettled: (actor: Actor) => boolean;
   /** This store's id. */
@@ -51,7 +51,7 @@ export interface TombstoneJudgeDependencies {
   readonly onError: (error: unknown) => void;
 }
 
-export interface TombstoneJudgeOptions {
+export interface TombstonePolicyOptions {
   /** The number of partitions. */
   readonly partitions: number;
   /** See `tombstones.grace_ms`. */
@@ -59,14 +59,14 @@ export interface TombstoneJudgeOptions {
 }
 
 /** Where a record belongs. */
-export interface JudgedPlace {
+export interface CheckedPlace {
   readonly recordKey: Uint8Array;
   readonly partition: PartitionId;
   readonly bucket: { readonly replication: number };
 }
 
 /** Where the record of a hint belongs. */
-export interface HintedPlace extends JudgedPlace {
+export interface HintedPlace extends CheckedPlace {
   readonly bucket: Pick<Bucket, 'replication' | 'conflictPolicy'>;
 }
 
@@ -86,9 +86,9 @@ export type TombstoneState =
 /** The arrivals that may still be on their way to the disk are checked at a comparison, and not before there are this many. */
 const arrivingMin = 4_096;
 
-export class TombstoneJudge {
-  readonly #deps: TombstoneJudgeDependencies;
-  readonly #options: TombstoneJudgeOptions;
+export class TombstonePolicy {
+  readonly #deps: TombstonePolicyDependencies;
+  readonly #options: TombstonePolicyOptions;
   /** Tombstones that were on their way to the disk at the last check, and when their first and last changes arrived. */
   readonly #arriving = new Map<
     string,
@@ -96,14 +96,14 @@ export class TombstoneJudge {
   >();
   /** The number of them at which they are checked again. */
   #checkAt = arrivingMin;
-  readonly #otherHomes = new WeakMap<readonly NodeId[], readonly NodeId[]>();
+  readonly #otherReplicas = new WeakMap<readonly NodeId[], readonly NodeId[]>();
   /** Running time since when keys have had their present owners. */
   #ownersSinceMs = 0;
   #bucketNames: ReadonlySet<string>;
   /** Running time since when a bucket has existed, for buckets that were created while this process ran. */
   readonly #bucketSinceMs = new Map<string, number>();
 
-  constructor(dependencies: TombstoneJudgeDependencies, options: TombstoneJudgeOptions) {
+  constructor(dependencies: TombstonePolicyDependencies, options: TombstonePolicyOptions) {
     this.#deps = dependencies;
     this.#options = options;
     this.#bucketNames = new Set(dependencies.buckets.keys());
@@ -123,7 +123,7 @@ export class TombstoneJudge {
    * written again, they keep their time of arrival.
    */
   changed(
-    { recordKey, partition }: Pick<JudgedPlace, 'recordKey' | 'partition'>,
+    { recordKey, partition }: Pick<CheckedPlace, 'recordKey' | 'partition'>,
     before: Uint8Array | 'damaged' | undefined,
     after: Uint8Array | undefined,
   ): void {
@@ -133,7 +133,7 @@ export class TombstoneJudge {
       store.remove(partition, recordKey).catch(onError);
       return;
     }
-    if (isAgreedRecord(after) ? !mayGo(after) : deathOfEncoded(after) === undefined) return;
+    if (isLinearizableRecord(after) ? !mayGo(after) : deathOfEncoded(after) === undefined) return;
     if (before instanceof Uint8Array && equalBytes(before, after)) return;
     this.#arrived(partition, recordKey, digest64(after));
   }
@@ -142,7 +142,7 @@ export class TombstoneJudge {
    * The start time for a comparison that begins now, in running time. Everything that arrived before it is on the disk, from
    * which listings are read. Never later than now.
    */
-  comparisonStart(): number {
+  exchangeStart(): number {
     this.#dropStored();
     let startMs = this.#deps.runningMs();
     for (const { atMs } of this.#arriving.values()) if (atMs < startMs) startMs = atMs;
@@ -164,7 +164,7 @@ export class TombstoneJudge {
   }
 
   /** Whether reads have to answer the record as absent: see `isCollectable` in core. */
-  isCollectable(place: JudgedPlace, record: Uint8Array): boolean {
+  isCollectable(place: CheckedPlace, record: Uint8Array): boolean {
     if (this.#deps.ownersChange()) return false;
     const death = deathOfEncoded(record);
     const rules = this.#rules();
@@ -179,7 +179,7 @@ export class TombstoneJudge {
    * Whether the leader of a linearizable key may have its deletion forgotten, as far as this node knows. That requires that all
    * other homes have held the record for long, and that none of them accepts an older store.
    */
-  isForgettable(place: JudgedPlace, record: Uint8Array): boolean {
+  isForgettable(place: CheckedPlace, record: Uint8Array): boolean {
     if (this.#deps.ownersChange()) return false;
     const { arrivedAtMs, deletableBeforeMs } = this.#times(place, digest64(record));
     return arrivedAtMs !== undefined && deletableBeforeMs !== undefined && arrivedAtMs < deletableBeforeMs;
@@ -189,7 +189,7 @@ export class TombstoneJudge {
    * For how long this store has held the newest record of a key that expires, in running time. The result is never too large.
    * Throws EngineError.
    */
-  ageMs({ recordKey, partition }: Omit<JudgedPlace, 'bucket'>, record: Uint8Array): number {
+  ageMs({ recordKey, partition }: Omit<CheckedPlace, 'bucket'>, record: Uint8Array): number {
     const { store, runningMs } = this.#deps;
     const arrivedAtMs =
       this.#arriving.get(mapKeyOf(recordKey))?.lastMs ??
@@ -201,7 +201,7 @@ export class TombstoneJudge {
   }
 
   /** What collection may do with the record. */
-  stateOf(place: JudgedPlace, record: Uint8Array): TombstoneState {
+  stateOf(place: CheckedPlace, record: Uint8Array): TombstoneState {
     const death = deathOfEncoded(record);
     if (death === undefined) return { kind: 'alive' };
     const rules = this.#rules();
@@ -226,16 +226,16 @@ export class TombstoneJudge {
    * record.
    */
   outlives({ partition, bucket }: HintedPlace, record: Uint8Array, { diedMicros }: Collected): boolean {
-    const homes = this.#otherHomesOf(partition, bucket.replication);
+    const replicas = this.#otherReplicasOf(partition, bucket.replication);
     const { log, isSettled } = this.#deps;
-    const isElsewhere = (maker: Actor): boolean =>
-      !this.#isOwn(maker.replica) && log.isElsewhere(maker.replica, homes) && !isSettled(maker);
+    const isElsewhere = (coordinatingReplica: Actor): boolean =>
+      !this.#isOwn(coordinatingReplica.replica) && log.isElsewhere(coordinatingReplica.replica, replicas) && !isSettled(coordinatingReplica);
     return outlivesCollected(decodeRecord(record, crc32), diedMicros, bucket.conflictPolicy, isElsewhere);
   }
 
   /** What has been compared of a partition, for collection, which checks many of its keys. */
-  comparedOf(partition: PartitionId, replication: number): HomesCompared {
-    return this.#deps.log.of(replication, this.#otherHomesOf(partition, replication));
+  comparedOf(partition: PartitionId, replication: number): ReplicasCompared {
+    return this.#deps.log.of(replication, this.#otherReplicasOf(partition, replication));
   }
 
   #arrived(partition: PartitionId, recordKey: Uint8Array, digest: Uint8Array): void {
@@ -264,11 +264,11 @@ export class TombstoneJudge {
    * nobody may forget that it was superseded. Writes at ANY leave such dots when no home could be reached. The dots of former
    * homes look the same until the change of owners has ended.
    */
-  #isKnownElsewhere({ partition, bucket }: JudgedPlace, record: Uint8Array): boolean {
+  #isKnownElsewhere({ partition, bucket }: CheckedPlace, record: Uint8Array): boolean {
     const { log, isSettled } = this.#deps;
-    const homes = this.#otherHomesOf(partition, bucket.replication);
+    const replicas = this.#otherReplicasOf(partition, bucket.replication);
     return decodeRecordClock(record, crc32).some(
-      (dot) => !this.#isOwn(dot.replica) && log.mayBeElsewhere(dot.replica, homes) && !isSettled(dot),
+      (dot) => !this.#isOwn(dot.replica) && log.mayBeElsewhere(dot.replica, replicas) && !isSettled(dot),
     );
   }
 
@@ -281,7 +281,7 @@ export class TombstoneJudge {
     return { graceMs: this.#options.graceMs, nowMicros: hybridMicros(), nowMs: runningMs() };
   }
 
-  #times(place: JudgedPlace, digest: Uint8Array): TombstoneTimes & HomesCompared {
+  #times(place: CheckedPlace, digest: Uint8Array): TombstoneTimes & ReplicasCompared {
     const { partition, recordKey, bucket } = place;
     const arrivedAtMs = this.#deps.store.arrivedAtMs(partition, recordKey, digest);
     // The entry was lost, or the store is of an earlier release. From now on the time of arrival is known.
@@ -298,21 +298,21 @@ export class TombstoneJudge {
     return this.#bucketSinceMs.get(bucketNameOf(recordKey)) ?? 0;
   }
 
-  #place(recordKey: Uint8Array): JudgedPlace | undefined {
+  #place(recordKey: Uint8Array): CheckedPlace | undefined {
     const bucket = this.#deps.buckets.get(bucketNameOf(recordKey));
     if (bucket === undefined) return undefined;
     const partition = partitionOf(tokenOf(this.#deps.hash64, recordKey), this.#options.partitions);
     return { recordKey, partition, bucket };
   }
 
-  #otherHomesOf(partition: PartitionId, replication: number): readonly NodeId[] {
+  #otherReplicasOf(partition: PartitionId, replication: number): readonly NodeId[] {
     const { placementFor, self } = this.#deps;
-    const homes = placementFor(replication).homes(partition);
+    const replicas = placementFor(replication).homes(partition);
     // For each partition this is the same array until the map changes.
-    let others = this.#otherHomes.get(homes);
+    let others = this.#otherReplicas.get(replicas);
     if (others === undefined) {
-      others = homes.filter((home) => home !== self);
-      this.#otherHomes.set(homes, others);
+      others = replicas.filter((replica) => replica !== self);
+      this.#otherReplicas.set(replicas, others);
     }
     return others;
   }

@@ -49,7 +49,7 @@ function catching(action: () => void): unknown {
 }
 
 /** In each round all workers begin together. */
-const maker = `
+const coordinatingReplica = `
   const { parentPort, workerData } = require('node:worker_threads');
   const { begun, folder, name, workers, rounds } = workerData;
   const counter = new Int32Array(begun);
@@ -67,7 +67,7 @@ test('nodes that start together make their common parent', async () => {
   const begun = new SharedArrayBuffer(4);
   const made = ['n1', 'n2'].map((name) => {
     const workerData = { begun, folder, name, workers: 2, rounds: 200 };
-    const worker = new Worker(maker, { eval: true, workerData });
+    const worker = new Worker(coordinatingReplica, { eval: true, workerData });
     return new Promise((resolve, reject) => worker.once('message', resolve).once('error', reject));
   });
   expect(await Promise.all(made)).toEqual(['made', 'made']);

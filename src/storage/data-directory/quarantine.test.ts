@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { EngineError } from '../engine.ts';
-import { setDirectoryAside } from './quarantine.ts';
+import { quarantineDirectory } from './quarantine.ts';
 
 test('a directory is renamed with all that is in it', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'kindred-aside-'));
@@ -11,11 +11,11 @@ test('a directory is renamed with all that is in it', async () => {
     const path = join(folder, 'n1');
     await mkdir(join(path, 'lsm'), { recursive: true });
     await writeFile(join(path, 'lsm', 'file'), 'kept');
-    const aside = await setDirectoryAside(`${path}/`, '2026-01-01T00-00-00');
+    const aside = await quarantineDirectory(`${path}/`, '2026-01-01T00-00-00');
     expect(aside).toBe(`${path}.outdated-2026-01-01T00-00-00`);
     expect(await readdir(folder)).toEqual(['n1.outdated-2026-01-01T00-00-00']);
     expect(await readFile(join(aside, 'lsm', 'file'), 'utf8')).toBe('kept');
-    await expect(setDirectoryAside(path, 'x')).rejects.toBeInstanceOf(EngineError);
+    await expect(quarantineDirectory(path, 'x')).rejects.toBeInstanceOf(EngineError);
   } finally {
     await rm(folder, { recursive: true });
   }
@@ -32,7 +32,7 @@ test.each(['', '/'])(
       await mkdir(join(disk, 'lost+found'));
       const path = join(folder, 'data');
       await symlink(disk, path);
-      expect(await setDirectoryAside(path + slash, 'x')).toBe(join(path, 'outdated-x'));
+      expect(await quarantineDirectory(path + slash, 'x')).toBe(join(path, 'outdated-x'));
       expect((await lstat(path)).isSymbolicLink()).toBe(true);
       expect((await readdir(disk)).sort()).toEqual(['lost+found', 'outdated-x']);
       expect(await readdir(join(disk, 'outdated-x'))).toEqual(['lsm']);

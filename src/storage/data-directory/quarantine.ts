@@ -8,13 +8,13 @@ import { dirname, join } from 'node:path';
 import { engineError } from '../engines/engine-failure.ts';
 
 /** Moves the directory `path` to `<path>.outdated-<stamp>` and returns where it is. Rejects with EngineError. */
-export type SetAside = (path: string, stamp: string) => Promise<string>;
+export type Quarantine = (path: string, stamp: string) => Promise<string>;
 
 /**
  * Does this in the file system. If the directory cannot be renamed, its contents are moved to a folder inside it: it may be a mount
  * point, a link to another disk, or all that this process may write to.
  */
-export const setDirectoryAside: SetAside = async (path, stamp) => {
+export const quarantineDirectory: Quarantine = async (path, stamp) => {
   const directory = path.replace(/(?<=[^/])\/+$/, '');
   const aside = `${directory}.outdated-${stamp}`;
   try {

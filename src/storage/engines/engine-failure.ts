@@ -24,7 +24,7 @@ export function engineError(
 }
 
 /** The error for files that cannot be parsed. `detail` says which one and what is wrong. */
-export function damagedError(path: string, detail: string): EngineError {
+export function corruptError(path: string, detail: string): EngineError {
   return new EngineError('damaged', `the store in ${path} is damaged: ${detail}. ${adviceFor('damaged')}`);
 }
 

@@ -111,8 +111,8 @@ export class GroupCommit {
    * The promise belongs to the whole batch, so callers can see which writes will be stored together.
    */
   write(operation: EngineOperation, { sync }: { readonly sync: boolean }): Promise<void> {
-    const refused = this.#failure ?? this.#ended;
-    if (refused !== undefined) return Promise.reject(refused);
+    const rejected = this.#failure ?? this.#ended;
+    if (rejected !== undefined) return Promise.reject(rejected);
     const valueBytes = operation.kind === 'put' ? operation.value.length : 0;
     if (this.#onLarge !== undefined && valueBytes >= this.#onLarge.bytes) {
       const { listener } = this.#onLarge;
@@ -135,8 +135,8 @@ export class GroupCommit {
 
   /** Makes the engine remove a range by itself, if it can: see `StorageEngine.removeRange`. Other writes do not wait for it. */
   async removeRange(range: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
-    const refused = this.#failure ?? this.#ended;
-    if (refused !== undefined) throw refused;
+    const rejected = this.#failure ?? this.#ended;
+    if (rejected !== undefined) throw rejected;
     try {
       await this.#engine.removeRange?.(range);
     } catch (cause) {
@@ -167,8 +167,8 @@ export class GroupCommit {
   /** Resolves when everything that was queued before this call is written, synced or not. Rejects with EngineError. */
   async written(): Promise<void> {
     await this.#lastDone?.catch(() => undefined);
-    const refused = this.#failure ?? this.#ended;
-    if (refused !== undefined) throw refused;
+    const rejected = this.#failure ?? this.#ended;
+    if (rejected !== undefined) throw rejected;
   }
 
   /**
@@ -201,7 +201,7 @@ export class GroupCommit {
    */
   async stop(error: EngineError, last: EngineOperation): Promise<void> {
     if (this.#failure !== undefined) return;
-    this.#refuseAll(error, []);
+    this.#rejectAll(error, []);
     this.#stopping = this.#engine.write([last], { sync: true });
     try {
       await this.#stopping;
@@ -254,15 +254,15 @@ export class GroupCommit {
   #fail(error: EngineError, batches: readonly Batch[]): void {
     // A batch that was being written when the store was stopped adds nothing to the reason.
     const isFirst = this.#failure === undefined;
-    this.#refuseAll(this.#failure ?? error, batches);
+    this.#rejectAll(this.#failure ?? error, batches);
     if (isFirst) for (const listener of this.#failureListeners) listener(error);
   }
 
-  #refuseAll(error: EngineError, batches: readonly Batch[]): void {
+  #rejectAll(error: EngineError, batches: readonly Batch[]): void {
     this.#failure = error;
-    const refused = [...batches, ...this.#queue];
+    const rejected = [...batches, ...this.#queue];
     this.#queue = [];
     this.#queuedBytes = 0;
-    for (const { done } of refused) done.reject(error);
+    for (const { done } of rejected) done.reject(error);
   }
 }

@@ -1,32 +1,32 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { nodeId } from '../../core/identity.ts';
-import type { PeerComparisons } from '../../core/repair/peer-exchanges.ts';
+import type { PeerExchanges } from '../../core/repair/peer-exchanges.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import { ComparisonStore } from './exchange-store.ts';
+import { ExchangeStore } from './exchange-store.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
 
 const process = { replicaId: 7, generation: 1, openedAtMark: 50 };
-const ripening = { startedAtMs: 1, endedAtMs: 2, process, peerMark: 3, ownMark: 4, ownMarkAtMs: 5 };
-const kept: PeerComparisons = { ripening: [ripening], relied: [{ ...ripening, reliedAtMs: 6 }] };
+const maturing = { startedAtMs: 1, endedAtMs: 2, process, peerMark: 3, ownMark: 4, ownMarkAtMs: 5 };
+const kept: PeerExchanges = { maturing: [maturing], relied: [{ ...maturing, reliedAtMs: 6 }] };
 
 test('comparisons under other rules are forgotten, and nothing else is', async () => {
   const engine = openMemoryEngine();
-  const store = new ComparisonStore({
+  const store = new ExchangeStore({
     engine,
     crc32,
     commit: new GroupCommit({ engine, env: systemEnv() }),
   });
   const rules = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
-  const comparisons = { peer: nodeId('n2'), replication: 3, kept };
+  const exchanges = { peer: nodeId('n2'), replication: 3, kept };
   await store.keepUnder(rules);
-  await store.putComparisons(comparisons, { sync: true });
+  await store.putExchanges(exchanges, { sync: true });
   await store.putFence(7, { process, mark: 3 });
   await store.putStores(nodeId('n2'), [6, 7]);
   await store.keepUnder(rules);
   const all = {
-    comparisons: [comparisons],
+    comparisons: [exchanges],
     fences: new Map([[7, { process, mark: 3 }]]),
     stores: new Map([[nodeId('n2'), [6, 7]]]),
   };
@@ -38,7 +38,7 @@ test('comparisons under other rules are forgotten, and nothing else is', async (
 test('a fence that rotted accuses nobody', async () => {
   const engine = openMemoryEngine();
   const commit = new GroupCommit({ engine, env: systemEnv() });
-  const store = new ComparisonStore({ engine, crc32, commit });
+  const store = new ExchangeStore({ engine, crc32, commit });
   await store.putFence(7, { process, mark: 3 });
   await store.putFence(8, { process: { ...process, replicaId: 8 }, mark: 4 });
   for await (const [key, value] of engine.entries({ from: Uint8Array.of(7, 2), to: Uint8Array.of(7, 3) })) {

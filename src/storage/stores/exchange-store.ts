@@ -13,45 +13,45 @@
 import { equalBytes } from '../../core/bytes.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type {
-  EndedComparison,
-  PeerComparisons,
-  ReliedComparison,
-  RipeningComparison,
+  EndedExchange,
+  PeerExchanges,
+  ReliedExchange,
+  MaturingExchange,
 } from '../../core/repair/peer-exchanges.ts';
-import { comparisonsKeptMax } from '../../core/repair/peer-exchanges.ts';
+import { exchangesKeptMax } from '../../core/repair/peer-exchanges.ts';
 import type { Fence } from '../../core/repair/store-fence.ts';
 import type { StorageEngine } from '../engine.ts';
 import type { GroupCommit } from '../engines/group-commit.ts';
 import { number64, readNumber64, writeNumber64 } from '../number64.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 
-export interface ComparisonStoreDependencies {
+export interface ExchangeStoreDependencies {
   readonly engine: StorageEngine;
   readonly crc32: Crc32;
   readonly commit: GroupCommit;
 }
 
 /** What is kept of the comparisons with one peer, for one replication. */
-export interface StoredComparisons {
+export interface StoredExchanges {
   readonly peer: NodeId;
   readonly replication: number;
-  readonly kept: PeerComparisons;
+  readonly kept: PeerExchanges;
 }
 
 const prefix = 0x07;
-const comparisonKind = 0x01;
+const exchangeKind = 0x01;
 const fenceKind = 0x02;
 const storesKind = 0x03;
 const rulesKind = 0x04;
 const format = 1;
-const numbersOfRipening = 8;
+const numbersOfMaturing = 8;
 const numbersOfRelied = 9;
 const numbersOfFence = 4;
 
-export class ComparisonStore {
-  readonly #deps: ComparisonStoreDependencies;
+export class ExchangeStore {
+  readonly #deps: ExchangeStoreDependencies;
 
-  constructor(deps: ComparisonStoreDependencies) {
+  constructor(deps: ExchangeStoreDependencies) {
     this.#deps = deps;
   }
 
@@ -66,8 +66,8 @@ export class ComparisonStore {
     const before = stored === undefined ? undefined : openValue(crc32, key, stored);
     if (before !== undefined && equalBytes(before, rules)) return;
     const range = {
-      from: Uint8Array.of(prefix, comparisonKind),
-      to: Uint8Array.of(prefix, comparisonKind + 1),
+      from: Uint8Array.of(prefix, exchangeKind),
+      to: Uint8Array.of(prefix, exchangeKind + 1),
     };
     for await (const [old] of engine.entries(range))
       await commit.write({ kind: 'delete', key: old }, { sync: true });
@@ -86,11 +86,11 @@ export class ComparisonStore {
 
   /** All that is stored. Rejects with EngineError. */
   async read(): Promise<{
-    readonly comparisons: readonly StoredComparisons[];
+    readonly comparisons: readonly StoredExchanges[];
     readonly fences: ReadonlyMap<number, Fence>;
     readonly stores: ReadonlyMap<NodeId, readonly number[]>;
   }> {
-    const comparisons: StoredComparisons[] = [];
+    const exchanges: StoredExchanges[] = [];
     const stores = new Map<NodeId, readonly number[]>();
     const fences = new Map<number, Fence>();
     const { engine, crc32 } = this.#deps;
@@ -98,10 +98,10 @@ export class ComparisonStore {
     for await (const [key, value] of engine.entries(range)) {
       const payload = openValue(crc32, key, value);
       const numbers = payload === undefined ? undefined : numbersIn(payload);
-      if (key[1] === comparisonKind && key.length > 3) {
-        const kept = numbers === undefined ? undefined : comparisonsIn(numbers);
+      if (key[1] === exchangeKind && key.length > 3) {
+        const kept = numbers === undefined ? undefined : exchangesIn(numbers);
         if (kept === undefined) continue;
-        comparisons.push({ peer: nodeAt(key, 3), replication: key[2] as number, kept });
+        exchanges.push({ peer: nodeAt(key, 3), replication: key[2] as number, kept });
       } else if (key[1] === fenceKind && key.length === 10) {
         const replicaId = readNumber64(key.subarray(2));
         const fence = numbers === undefined ? undefined : fenceIn(numbers);
@@ -110,19 +110,19 @@ export class ComparisonStore {
         stores.set(nodeAt(key, 2), numbers);
       }
     }
-    return { comparisons, fences, stores };
+    return { comparisons: exchanges, fences, stores };
   }
 
   /** Rejects with EngineError. */
-  putComparisons(
-    { peer, replication, kept }: StoredComparisons,
+  putExchanges(
+    { peer, replication, kept }: StoredExchanges,
     options: { readonly sync: boolean },
   ): Promise<void> {
     const id = new TextEncoder().encode(peer);
-    const numbers = [kept.ripening.length, kept.relied.length];
-    for (const each of kept.ripening) numbers.push(...numbersOf(each));
+    const numbers = [kept.maturing.length, kept.relied.length];
+    for (const each of kept.maturing) numbers.push(...numbersOf(each));
     for (const each of kept.relied) numbers.push(...numbersOf(each), each.reliedAtMs);
-    return this.#put(Uint8Array.of(prefix, comparisonKind, replication, ...id), numbers, options.sync);
+    return this.#put(Uint8Array.of(prefix, exchangeKind, replication, ...id), numbers, options.sync);
   }
 
   /** On stable storage when it resolves. Rejects with EngineError. */
@@ -166,30 +166,30 @@ function numbersIn(payload: Uint8Array): number[] | undefined {
   return numbers;
 }
 
-function numbersOf(each: RipeningComparison): number[] {
+function numbersOf(each: MaturingExchange): number[] {
   const { startedAtMs, endedAtMs, process, peerMark, ownMark, ownMarkAtMs } = each;
   const { replicaId, generation, openedAtMark } = process;
   return [startedAtMs, endedAtMs, replicaId, generation, openedAtMark, peerMark, ownMark, ownMarkAtMs];
 }
 
-function comparisonsIn(numbers: readonly number[]): PeerComparisons | undefined {
-  const [ripeningCount = -1, reliedCount = -1] = numbers;
-  const length = 2 + ripeningCount * numbersOfRipening + reliedCount * numbersOfRelied;
-  if (ripeningCount < 0 || ripeningCount > comparisonsKeptMax) return undefined;
-  if (reliedCount < 0 || reliedCount > comparisonsKeptMax || length !== numbers.length) return undefined;
-  const ripening: RipeningComparison[] = [];
-  const relied: ReliedComparison[] = [];
+function exchangesIn(numbers: readonly number[]): PeerExchanges | undefined {
+  const [maturingCount = -1, reliedCount = -1] = numbers;
+  const length = 2 + maturingCount * numbersOfMaturing + reliedCount * numbersOfRelied;
+  if (maturingCount < 0 || maturingCount > exchangesKeptMax) return undefined;
+  if (reliedCount < 0 || reliedCount > exchangesKeptMax || length !== numbers.length) return undefined;
+  const maturing: MaturingExchange[] = [];
+  const relied: ReliedExchange[] = [];
   let at = 2;
-  for (let i = 0; i < ripeningCount; i++, at += numbersOfRipening) ripening.push(ripeningAt(numbers, at));
+  for (let i = 0; i < maturingCount; i++, at += numbersOfMaturing) maturing.push(maturingAt(numbers, at));
   for (let i = 0; i < reliedCount; i++, at += numbersOfRelied) {
-    relied.push({ ...ripeningAt(numbers, at), reliedAtMs: numbers[at + numbersOfRipening] as number });
+    relied.push({ ...maturingAt(numbers, at), reliedAtMs: numbers[at + numbersOfMaturing] as number });
   }
-  return { ripening, relied };
+  return { maturing, relied };
 }
 
-function ripeningAt(numbers: readonly number[], at: number): RipeningComparison {
+function maturingAt(numbers: readonly number[], at: number): MaturingExchange {
   const [startedAtMs, endedAtMs, replicaId, generation, openedAtMark, peerMark, ownMark, ownMarkAtMs] =
-    numbers.slice(at, at + numbersOfRipening) as [
+    numbers.slice(at, at + numbersOfMaturing) as [
       number,
       number,
       number,
@@ -199,7 +199,7 @@ function ripeningAt(numbers: readonly number[], at: number): RipeningComparison 
       number,
       number,
     ];
-  const ended: EndedComparison = {
+  const ended: EndedExchange = {
     startedAtMs,
     endedAtMs,
     process: { replicaId, generation, openedAtMark },

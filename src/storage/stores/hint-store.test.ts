@@ -252,7 +252,7 @@ test('a damaged hint is neither returned nor replayed, but dropped and counted',
   await engine.write([{ kind: 'put', key, value }], { sync: true });
   expect(hints.get(n2, bytes('b'))).toBeUndefined();
   expect(await list(n2, 10)).toEqual(['a']);
-  expect(hints.damagedHints).toBe(1);
+  expect(hints.corruptHints).toBe(1);
   expect(engine.get(key)).toBeUndefined();
   expect((await open()).targets()).toEqual(hints.targets());
 });

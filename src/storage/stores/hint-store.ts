@@ -108,7 +108,7 @@ export class HintStore {
   /** The results of queued writes, which the engine does not return yet. */
   readonly #inFlight = new Map<string, Flight>();
   #bytes = 0;
-  #damaged = 0;
+  #corrupt = 0;
   readonly #kept = new Map<NodeId, number>();
   readonly #countedListeners: ((target: NodeId, keptAtMicros: number) => void)[] = [];
 
@@ -127,8 +127,8 @@ export class HintStore {
   }
 
   /** Hints that failed their checksum and were dropped. Anti-entropy repairs what they stood for. */
-  get damagedHints(): number {
-    return this.#damaged;
+  get corruptHints(): number {
+    return this.#corrupt;
   }
 
   /**
@@ -166,7 +166,7 @@ export class HintStore {
     const key = hintKeyOf(target, recordKey);
     const current = this.#current(key);
     const older = current === undefined ? undefined : this.#opened(key, current);
-    if (current !== undefined && older === undefined) this.#damaged++;
+    if (current !== undefined && older === undefined) this.#corrupt++;
     const hint = older === undefined ? this.#newHint(record, how) : this.#mergedHint(older, record, how);
     const value = sealValue(this.#crc32, key, encodeHint(hint));
     const before = current === undefined ? 0 : sizeOf(key, current);
@@ -219,7 +219,7 @@ export class HintStore {
     const hint = value === undefined ? undefined : this.#opened(key, value);
     if (hint !== undefined && hint.keptAtMicros === keptAtMicros) return { ...hint, recordKey };
     if (value !== undefined && hint === undefined) {
-      this.#damaged++;
+      this.#corrupt++;
       await this.#remove(target, recordKey, keptAtMicros);
       return undefined;
     }
@@ -280,7 +280,7 @@ export class HintStore {
     }
     for await (const [key, value] of this.#engine.entries(allHints)) {
       const target = targetOf(key);
-      if (target === undefined) this.#damaged++;
+      if (target === undefined) this.#corrupt++;
       else {
         this.#account(target, 0, sizeOf(key, value));
         add(target, this.#orderKeyOf(target, key, value), -1);

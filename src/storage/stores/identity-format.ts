@@ -274,10 +274,10 @@ function required(
 ): Uint8Array {
   const value = values.get(name);
   if (value !== undefined) return value;
-  throw damagedIdentity(name, options);
+  throw corruptIdentity(name, options);
 }
 
-export function damagedIdentity(name: IdentityName, options: IdentityOptions): IdentityError {
+export function corruptIdentity(name: IdentityName, options: IdentityOptions): IdentityError {
   return new IdentityError(
     'damaged',
     `the identity of the store in ${options.path} is damaged (${name} is missing or fails its checksum). Empty the data ` +
@@ -322,6 +322,6 @@ export function putEpochs(
 
 function integerOf(bytes: Uint8Array, name: IdentityName, options: IdentityOptions): number {
   const value = readNumber64(bytes);
-  if (value === undefined) throw damagedIdentity(name, options);
+  if (value === undefined) throw corruptIdentity(name, options);
   return value;
 }

@@ -15,7 +15,7 @@ import type { EngineError, EngineOperation, StorageEngine } from '../engine.ts';
 import { EpochLease, nextLease, type StoredEpochs } from './epoch-lease.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import {
-  damagedIdentity,
+  corruptIdentity,
   hasRecordsOrHints,
   IdentityError,
   type IdentityName,
@@ -157,7 +157,7 @@ function layoutToServe(
     case 'serve':
       return { remember: decision.remember, witnesses: [] };
     case 'damaged':
-      throw damagedIdentity('layout', options);
+      throw corruptIdentity('layout', options);
     case 'refuse': {
       const { changes, partitions, remember, remaining } = decision;
       if (!hasData) return { remember, witnesses: remaining.filter((node) => node !== options.nodeId) };

@@ -66,29 +66,29 @@ describe('records', () => {
     const key = Buffer.from('\x01\x00\x07b\0k', 'latin1');
     const value = engine.get(key) as Uint8Array;
     const reported: string[] = [];
-    store.onDamaged((recordKey) => reported.push(Buffer.from(recordKey).toString()));
+    store.onCorrupt((recordKey) => reported.push(Buffer.from(recordKey).toString()));
     for (let bit = 0; bit < value.length * 8; bit++) {
       const flipped = value.slice();
       flipped[bit >> 3] = (flipped[bit >> 3] as number) ^ (1 << (bit & 7));
       await engine.write([{ kind: 'put', key, value: flipped }], synced);
       expect(store.read(p7, bytes('b\0k'))).toEqual({ kind: 'damaged' });
     }
-    expect(store.damagedReads).toBe(value.length * 8);
+    expect(store.corruptReads).toBe(value.length * 8);
     expect(reported).toEqual(Array.from({ length: value.length * 8 }, () => 'b\0k'));
-    expect(store.damagedRecords).toBe(1);
+    expect(store.corruptRecords).toBe(1);
     await store.write(p7, bytes('b\0k'), bytes('repaired'), synced);
-    expect(store.damagedRecords).toBe(0);
+    expect(store.corruptRecords).toBe(0);
     expect(store.read(p7, bytes('b\0k')).kind).toBe('found');
   });
 
   test('a damaged record counts as damaged until it is removed', async () => {
     const key = Buffer.from('\x01\x00\x07k', 'latin1');
     await engine.write([{ kind: 'put', key, value: new Uint8Array(3) }], synced);
-    expect(store.damagedRecords).toBe(0);
+    expect(store.corruptRecords).toBe(0);
     store.read(p7, bytes('k'));
-    expect(store.damagedRecords).toBe(1);
+    expect(store.corruptRecords).toBe(1);
     await store.remove(p7, bytes('k'), synced);
-    expect(store.damagedRecords).toBe(0);
+    expect(store.corruptRecords).toBe(0);
   });
 
   test.each([0, 1, 3])('a value cut to %s bytes is damage', async (length) => {

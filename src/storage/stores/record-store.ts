@@ -43,22 +43,22 @@ export interface RecordStoreDependencies {
 }
 
 const absent: StoredRead = { kind: 'absent' };
-const damaged: StoredRead = { kind: 'damaged' };
+const corrupt: StoredRead = { kind: 'damaged' };
 const headerLength = 3;
 /** The number of entries after which an iteration lets the rest of the process run. */
 const entriesPerTick = 64;
 /** The most damaged records that are remembered until they are repaired. */
-const damagedKeysMax = 10_000;
+const corruptKeysMax = 10_000;
 
 export class RecordStore {
   readonly #engine: StorageEngine;
   readonly #crc32: Crc32;
   readonly #env: Env;
   readonly #commit: GroupCommit;
-  readonly #damageListeners: ((recordKey: Uint8Array) => void)[] = [];
-  #damagedReads = 0;
+  readonly #corruptionListeners: ((recordKey: Uint8Array) => void)[] = [];
+  #corruptReads = 0;
   /** The engine keys of records that were found damaged and have not been replaced since. */
-  readonly #damagedKeys = new Set<string>();
+  readonly #corruptKeys = new Set<string>();
 
   constructor(deps: RecordStoreDependencies) {
     this.#engine = deps.engine;
@@ -73,13 +73,13 @@ export class RecordStore {
   }
 
   /** How many reads found a damaged record since the store was opened. */
-  get damagedReads(): number {
-    return this.#damagedReads;
+  get corruptReads(): number {
+    return this.#corruptReads;
   }
 
   /** How many records were found damaged and have not been repaired or removed since, up to 10,000. */
-  get damagedRecords(): number {
-    return this.#damagedKeys.size;
+  get corruptRecords(): number {
+    return this.#corruptKeys.size;
   }
 
   /** Calls `listener` once when the first write fails. Nothing may be acknowledged any more, and the node should exit. */
@@ -88,8 +88,8 @@ export class RecordStore {
   }
 
   /** Calls `listener` with the record key of every record that is found damaged. */
-  onDamaged(listener: (recordKey: Uint8Array) => void): void {
-    this.#damageListeners.push(listener);
+  onCorrupt(listener: (recordKey: Uint8Array) => void): void {
+    this.#corruptionListeners.push(listener);
   }
 
   /**
@@ -119,7 +119,7 @@ export class RecordStore {
       { kind: 'put', key, value: sealValue(this.#crc32, key, record) },
       options,
     );
-    return this.#damagedKeys.size === 0 ? written : this.#replaced(key, written);
+    return this.#corruptKeys.size === 0 ? written : this.#replaced(key, written);
   }
 
   /**
@@ -129,7 +129,7 @@ export class RecordStore {
   remove(partition: PartitionId, recordKey: Uint8Array, options: { readonly sync: boolean }): Promise<void> {
     const key = engineKeyOf(partition, recordKey);
     const removed = this.#commit.write({ kind: 'delete', key }, options);
-    return this.#damagedKeys.size === 0 ? removed : this.#replaced(key, removed);
+    return this.#corruptKeys.size === 0 ? removed : this.#replaced(key, removed);
   }
 
   /** Removes all records of one bucket from a partition, or those of all buckets: see `removeRange`. Rejects with EngineError. */
@@ -141,7 +141,7 @@ export class RecordStore {
     };
     await removeRange({ engine: this.#engine, commit: this.#commit }, range);
     const [from, to] = [nameOf(range.from), nameOf(range.to)];
-    for (const name of this.#damagedKeys) if (name >= from && name < to) this.#damagedKeys.delete(name);
+    for (const name of this.#corruptKeys) if (name >= from && name < to) this.#corruptKeys.delete(name);
   }
 
   /**
@@ -216,20 +216,20 @@ export class RecordStore {
 
   async #replaced(engineKey: Uint8Array, written: Promise<void>): Promise<void> {
     await written;
-    this.#damagedKeys.delete(nameOf(engineKey));
+    this.#corruptKeys.delete(nameOf(engineKey));
   }
 
   #open(engineKey: Uint8Array, value: Uint8Array): StoredRead {
     const record = openValue(this.#crc32, engineKey, value);
     if (record !== undefined) {
       // A walk over an earlier state may find the damage after the repair.
-      if (this.#damagedKeys.size > 0) this.#damagedKeys.delete(nameOf(engineKey));
+      if (this.#corruptKeys.size > 0) this.#corruptKeys.delete(nameOf(engineKey));
       return { kind: 'found', record };
     }
-    this.#damagedReads++;
-    if (this.#damagedKeys.size < damagedKeysMax) this.#damagedKeys.add(nameOf(engineKey));
-    for (const listener of this.#damageListeners) listener(engineKey.subarray(headerLength));
-    return damaged;
+    this.#corruptReads++;
+    if (this.#corruptKeys.size < corruptKeysMax) this.#corruptKeys.add(nameOf(engineKey));
+    for (const listener of this.#corruptionListeners) listener(engineKey.subarray(headerLength));
+    return corrupt;
   }
 }
 

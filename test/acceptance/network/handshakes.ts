@@ -7,7 +7,7 @@ import type { PeerServerDependencies } from '../../../src/peer-link/served-calls
 
 import { helloOf, type NetworkBed, Replica } from './network-bed.ts';
 
-export function greetings(name: string, { harness, serve, link }: NetworkBed): void {
+export function handshakes(name: string, { harness, serve, link }: NetworkBed): void {
   describe(`${name}: greetings`, () => {
     test.each<[string, Partial<Hello>, string]>([
       ['another cluster', { clusterId: 'other' }, 'cluster ids differ: "other" on "n1", "test" on "n2"'],
@@ -31,16 +31,16 @@ export function greetings(name: string, { harness, serve, link }: NetworkBed): v
       const told: string[] = [];
       const toldThere: string[] = [];
       const { route, server } = await serve(new Replica(), {
-        onRefused: ({ reason }) => toldThere.push(reason),
+        onRejected: ({ reason }) => toldThere.push(reason),
       });
       const peer = link(
         route.address,
-        { hello: () => helloOf('n1', change), onRefused: (reason) => told.push(reason) },
-        { refusedRetryMs: 20 },
+        { hello: () => helloOf('n1', change), onRejected: (reason) => told.push(reason) },
+        { rejectedRetryMs: 20 },
       );
       const states: LinkState[] = [];
       peer.onStateChange((state) => states.push(state));
-      await harness.until(() => peer.counters.refusals >= 3, 'three refusals');
+      await harness.until(() => peer.counters.rejections >= 3, 'three refusals');
       expect(told).toEqual([message]);
       expect(toldThere).toEqual([message]);
       expect(states[0]).toEqual({ kind: 'disconnected', reason: 'refused', message });
@@ -50,7 +50,7 @@ export function greetings(name: string, { harness, serve, link }: NetworkBed): v
     test('an address that leads to another node is refused by the caller', async () => {
       const told: string[] = [];
       const { route } = await serve(new Replica(), { isMember: () => true, hello: () => helloOf('n3') });
-      link(route.address, { onRefused: (reason) => told.push(reason) });
+      link(route.address, { onRejected: (reason) => told.push(reason) });
       await harness.until(() => told.length === 1, 'the refusal');
       expect(told[0]).toContain('is "n3", not "n2"');
     });
@@ -63,7 +63,7 @@ export function greetings(name: string, { harness, serve, link }: NetworkBed): v
       await harness.until(() => second.connected && !first.connected, 'the second to take over');
       expect(server.counters.superseded).toBe(1);
       const told: string[] = [];
-      link(route.address, { onRefused: (reason) => told.push(reason) });
+      link(route.address, { onRejected: (reason) => told.push(reason) });
       await harness.until(() => told.length === 1, 'the refusal');
       expect(told[0]).toBe('a newer process of n1 is connected: two processes run with one node id');
       expect(second.connected).toBe(true);
@@ -75,24 +75,24 @@ export function greetings(name: string, { harness, serve, link }: NetworkBed): v
     async function takesOver(
       earlier: Partial<Hello>,
       later: Partial<Hello>,
-      known: Pick<PeerServerDependencies, 'answering'> = {},
+      known: Pick<PeerServerDependencies, 'responding'> = {},
     ): Promise<boolean> {
       const { route } = await serve(new Replica(), known);
-      const pauses = { backoffMsMin: 60_000, backoffMsMax: 60_000, refusedRetryMs: 60_000 };
+      const pauses = { backoffMsMin: 60_000, backoffMsMax: 60_000, rejectedRetryMs: 60_000 };
       const first = link(route.address, { hello: () => helloOf('n1', earlier) }, pauses);
       await harness.until(() => first.connected, 'the first connection');
-      let refused = false;
+      let rejected = false;
       const second = link(
         route.address,
         {
           hello: () => helloOf('n1', later),
-          onRefused: () => {
-            refused = true;
+          onRejected: () => {
+            rejected = true;
           },
         },
         pauses,
       );
-      await harness.until(() => refused || second.connected, 'the answer to the second');
+      await harness.until(() => rejected || second.connected, 'the answer to the second');
       return second.connected;
     }
 
@@ -131,15 +131,15 @@ export function greetings(name: string, { harness, serve, link }: NetworkBed): v
     test('wall clock went back, and the disk was emptied: the process that answers at the address takes over', async () => {
       const before = { replicaId: 1, openedAtMark: 9_000, generation: 200 };
       const emptied = { replicaId: 2, generation: 100 };
-      const answering = (now: Partial<Hello>) => ({ answering: () => helloOf('n1', now) });
-      expect(await takesOver(before, emptied, answering(emptied))).toBe(true);
-      expect(await takesOver(before, emptied, answering(before))).toBe(false);
+      const responding = (now: Partial<Hello>) => ({ responding: () => helloOf('n1', now) });
+      expect(await takesOver(before, emptied, responding(emptied))).toBe(true);
+      expect(await takesOver(before, emptied, responding(before))).toBe(false);
       // The disk of before is put back.
       const copied = { replicaId: 3, formerReplicaId: 1, openedAtMark: 9_500, generation: 300 };
-      expect(await takesOver(copied, before, answering(before))).toBe(true);
+      expect(await takesOver(copied, before, responding(before))).toBe(true);
       // One store is sure of the order of its processes: the answer is that of a connection which is half dead.
       const later = { ...before, openedAtMark: 9_900 };
-      expect(await takesOver(later, before, answering(before))).toBe(false);
+      expect(await takesOver(later, before, responding(before))).toBe(false);
     });
 
     test('the first process of a store, which held no mark, does not pass for the newer one', async () => {
@@ -150,12 +150,12 @@ export function greetings(name: string, { harness, serve, link }: NetworkBed): v
     test('of two processes that both live, the one that answers at the address stays', async () => {
       const copied = { replicaId: 3, formerReplicaId: 1, openedAtMark: 9_500, generation: 300 };
       const before = { replicaId: 1, openedAtMark: 9_000, generation: 200 };
-      const { route, server } = await serve(new Replica(), { answering: () => helloOf('n1', before) });
-      const pauses = { backoffMsMin: 5, backoffMsMax: 5, refusedRetryMs: 60_000 };
+      const { route, server } = await serve(new Replica(), { responding: () => helloOf('n1', before) });
+      const pauses = { backoffMsMin: 5, backoffMsMax: 5, rejectedRetryMs: 60_000 };
       const told: string[] = [];
       const second = link(
         route.address,
-        { hello: () => helloOf('n1', copied), onRefused: (reason) => told.push(reason) },
+        { hello: () => helloOf('n1', copied), onRejected: (reason) => told.push(reason) },
         pauses,
       );
       await harness.until(() => second.connected, 'the copy to connect');

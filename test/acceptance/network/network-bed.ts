@@ -162,8 +162,8 @@ export class Replica {
   readonly asked: CallBody[] = [];
   readonly contexts: CallContext[] = [];
   /** Of calls that came while it was not `answering`. */
-  readonly answers: ((reply: ReplyBody) => void)[] = [];
-  answering = true;
+  readonly responses: ((reply: ReplyBody) => void)[] = [];
+  responding = true;
   readonly handlers: PeerCallHandlers = {
     read: (value, context) =>
       this.#take({ $case: 'read', value }, context, {
@@ -251,7 +251,7 @@ export class Replica {
   #take(call: CallBody, context: CallContext, reply: ReplyBody): ReplyBody | Promise<ReplyBody> {
     this.asked.push(call);
     this.contexts.push(context);
-    return this.answering ? reply : new Promise((resolve) => this.answers.push(resolve));
+    return this.responding ? reply : new Promise((resolve) => this.responses.push(resolve));
   }
 }
 

@@ -188,7 +188,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
 
     test('a call without a reply times out as sent, and its late reply is ignored', async () => {
       const replica = new Replica();
-      replica.answering = false;
+      replica.responding = false;
       const { route } = await serve(replica);
       const peer = link(route.address);
       await harness.until(() => peer.connected, 'the connection');
@@ -198,8 +198,8 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       await harness.until(() => outcomes.length === 1, 'the time-out');
       expect(harness.env.clock.monotonicMs() - startedMs).toBeGreaterThanOrEqual(55);
       expect(outcomes).toEqual([{ kind: 'timed-out', sent: true }]);
-      for (const answer of replica.answers)
-        answer({ $case: 'merged', value: { changed: true, synced: true } });
+      for (const response of replica.responses)
+        response({ $case: 'merged', value: { changed: true, synced: true } });
       await harness.until(() => peer.counters.unknownReplies === 1, 'the late reply');
       expect(outcomes.length).toBe(1);
       expect(peer.counters.timedOut).toBe(1);
@@ -207,7 +207,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
 
     test('a connection on which calls wait and nothing comes is given up, pauses between calls not counted', async () => {
       const replica = new Replica();
-      replica.answering = false;
+      replica.responding = false;
       const { route } = await serve(replica);
       const peer = link(route.address, {}, { silentMsMax: 200, backoffMsMax: 100 });
       const states: string[] = [];
@@ -223,7 +223,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       }
       expect(states[1]).toMatch(/has answered nothing for \d+ ms$/);
       expect(outcomes.length).toBeGreaterThanOrEqual(2);
-      replica.answering = true;
+      replica.responding = true;
       await harness.until(() => peer.connected, 'the next connection');
       peer.call(merge(10), 1_000, (outcome) => outcomes.push(outcome));
       await harness.until(() => outcomes.at(-1)?.kind === 'reply', 'the reply');
@@ -231,7 +231,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
 
     test('a broken stream makes what was sent lost and what was queued not sent; the link returns', async () => {
       const replica = new Replica();
-      replica.answering = false;
+      replica.responding = false;
       const { route } = await serve(replica);
       const peer = link(route.address, {}, { backoffMsMax: 100 });
       const states: string[] = [];
@@ -250,7 +250,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(outcomes).toEqual(['first lost reset false']);
       await harness.until(() => peer.connected, 'the reconnection');
       expect(states).toEqual(['connected', 'reset', 'connected']);
-      replica.answering = true;
+      replica.responding = true;
       peer.call(merge(10), 5_000, note('second'));
       await harness.until(() => outcomes.length === 2, 'the outcome');
       expect(outcomes[1]).toBe('second reply  true');
@@ -344,15 +344,15 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       const greeted: string[] = [];
       const { route } = await serve(new Replica(), {
         isMember: () => isMember,
-        onGreeted: (node) => greeted.push(node),
+        onHandshake: (node) => greeted.push(node),
       });
-      const refusals: string[] = [];
+      const rejections: string[] = [];
       const peer = link(
         route.address,
-        { onRefused: (reason) => refusals.push(reason) },
-        { refusedRetryMs: 3_600_000 },
+        { onRejected: (reason) => rejections.push(reason) },
+        { rejectedRetryMs: 3_600_000 },
       );
-      await harness.until(() => refusals.length === 1, 'the refusal, after which it waits for half an hour');
+      await harness.until(() => rejections.length === 1, 'the refusal, after which it waits for half an hour');
       expect(greeted).toEqual([]);
       isMember = true;
       peer.redial();
@@ -366,7 +366,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
 
     test('closing the link ends every call and connects no more', async () => {
       const replica = new Replica();
-      replica.answering = false;
+      replica.responding = false;
       const { route, server } = await serve(replica);
       const peer = link(route.address);
       await harness.until(() => peer.connected, 'the connection');

@@ -11,7 +11,7 @@ import type { LinkState } from '../../../src/peer-link/peer-link.ts';
 
 import { errorKinds, helloOf, layoutAt, merge, type NetworkBed, Replica, read } from './network-bed.ts';
 
-export function refusedCalls(name: string, { harness, listen, serve, link }: NetworkBed): void {
+export function rejectedCalls(name: string, { harness, listen, serve, link }: NetworkBed): void {
   describe(`${name}: what makes no sense`, () => {
     test.each<[string, (hello: Uint8Array) => Uint8Array[]]>([
       ['noise', () => [new Uint8Array([255, 255, 255, 255, 1, 2, 3])]],
@@ -157,7 +157,7 @@ export function refusedCalls(name: string, { harness, listen, serve, link }: Net
 
     test('too many calls, or too many bytes, are refused as overload', async () => {
       const replica = new Replica();
-      replica.answering = false;
+      replica.responding = false;
       const { route, server } = await serve(replica, {}, { callsInFlightMax: 3, bytesInFlightMax: 10_000 });
       const peer = link(route.address);
       await harness.until(() => peer.connected, 'the connection');
@@ -175,15 +175,15 @@ export function refusedCalls(name: string, { harness, listen, serve, link }: Net
       ]);
       expect(server.callsInFlight).toBe(3);
       expect(server.counters.overloaded).toBe(2);
-      for (const answer of replica.answers)
-        answer({ $case: 'merged', value: { changed: true, synced: true } });
+      for (const response of replica.responses)
+        response({ $case: 'merged', value: { changed: true, synced: true } });
       await harness.until(() => outcomes.length === 5, 'the replies');
       expect(server.callsInFlight).toBe(0);
     });
 
     test('replies that would fill the memory turn into overload, for reads only', async () => {
       const replica = new Replica();
-      replica.answering = false;
+      replica.responding = false;
       const { route } = await serve(replica, {}, { bytesInFlightMax: 100_000 });
       const peer = link(route.address);
       await harness.until(() => peer.connected, 'the connection');
@@ -192,8 +192,8 @@ export function refusedCalls(name: string, { harness, listen, serve, link }: Net
       await harness.until(() => replica.asked.length === 3, 'the calls');
       // All at once: nothing is sent in between.
       harness.env.timers.endOfTick(() => {
-        for (const answer of replica.answers) {
-          answer({
+        for (const response of replica.responses) {
+          response({
             $case: 'stored',
             value: { record: new Uint8Array(60_000), digest: new Uint8Array(8), found: true },
           });
@@ -209,16 +209,16 @@ export function refusedCalls(name: string, { harness, listen, serve, link }: Net
 
     test('an answer above the largest frame is an error of its own call, and the others go on', async () => {
       const replica = new Replica();
-      replica.answering = false;
+      replica.responding = false;
       const { route } = await serve(replica, {}, { replyBytesMax: 50_000 });
       const peer = link(route.address);
       await harness.until(() => peer.connected, 'the connection');
       const outcomes: CallOutcome[] = [];
       for (let i = 0; i < 3; i++) peer.call(read(i), 5_000, (outcome) => outcomes.push(outcome));
       await harness.until(() => replica.asked.length === 3, 'the calls');
-      replica.answers.forEach((answer, index) => {
+      replica.responses.forEach((response, index) => {
         const record = new Uint8Array(index === 1 ? 60_000 : 10);
-        answer({ $case: 'stored', value: { record, digest: new Uint8Array(8), found: true } });
+        response({ $case: 'stored', value: { record, digest: new Uint8Array(8), found: true } });
       });
       await harness.until(() => outcomes.length === 3, 'the outcomes');
       expect(errorKinds(outcomes)).toEqual(['reply', ReplicaError_Kind.KIND_INVALID, 'reply']);

@@ -146,14 +146,14 @@ export function serveClient(
   const { process } = node;
   const served = { isServed: () => node.process === process };
   operation.underWay.add(served);
-  const answer = (result: OperationResult | undefined): void => {
+  const response = (result: OperationResult | undefined): void => {
     operation.underWay.delete(served);
     if (result === undefined || world.chance(world.weather.loss)) return;
     world.messages.push({ kind: 'response', operation, attempt, result });
   };
   if (operation.kind === 'read' && world.chance(world.weather.quorumReads))
-    readQuorum(world, node, operation, answer);
-  else askLeader(world, node, operation, attempt, answer);
+    readQuorum(world, node, operation, response);
+  else askLeader(world, node, operation, attempt, response);
 }
 
 /** Reads without the leader, if a majority agrees. */
@@ -161,18 +161,18 @@ function readQuorum(
   world: World,
   node: Node,
   operation: ClientOperation,
-  answer: (result: OperationResult | undefined) => void,
+  response: (result: OperationResult | undefined) => void,
 ): void {
   const { groups } = world.layoutOf(node);
   askOwners(world, node, groups, { call: () => ({ kind: 'read', round: 0 }), needs: 'write' }, (shown) => {
     const newest = shown && newestOf(groups, shown);
     const state = newest && shown && stateOf(newest, shown);
-    if (state === undefined || !(newest?.isAgreed === true || world.bug === 'newest-seen-is-read')) {
-      askLeader(world, node, operation, 1, answer);
+    if (state === undefined || !(newest?.isLinearizable === true || world.bug === 'newest-seen-is-read')) {
+      askLeader(world, node, operation, 1, response);
       return;
     }
     world.counts.quorumReads++;
-    answer({ kind: 'answered', isApplied: true, state: seenOf(world, state.revision) });
+    response({ kind: 'answered', isApplied: true, state: seenOf(world, state.revision) });
   });
 }
 
@@ -181,12 +181,12 @@ function askLeader(
   node: Node,
   operation: ClientOperation,
   attempt: number,
-  answer: (result: OperationResult | undefined) => void,
+  response: (result: OperationResult | undefined) => void,
 ): void {
   const { bug } = world;
   const { write } = operation;
   if (bug === 'requests-in-memory' && operation.hasId && node.remembered.has(write)) {
-    answer({ kind: 'answered', isApplied: true, state: operation.seen });
+    response({ kind: 'answered', isApplied: true, state: operation.seen });
     return;
   }
   const request = requestOf(operation, attempt, world);
@@ -196,7 +196,7 @@ function askLeader(
     (present, key) => serveRequest(present, key, request, { wallMicros: () => 0, ageMs: () => 0 }),
     (served) => {
       if (served?.kind === 'written') node.remembered.add(write);
-      answer(served && resultOf(world, operation, served));
+      response(served && resultOf(world, operation, served));
     },
   );
 }

@@ -24,7 +24,7 @@ function traceOf(seed: number, bug?: ConsensusBug): string[] {
 }
 
 test(`${runs} random runs of a linearizable key keep every promise`, () => {
-  const counts = { rounds: 0, collected: 0, mended: 0, changes: 0, quorumReads: 0 };
+  const counts = { rounds: 0, collected: 0, repaired: 0, changes: 0, quorumReads: 0 };
   for (let seed = 1; seed <= runs; seed++) {
     const run = runConsensusModel(seed);
     for (const name of Object.keys(counts) as (keyof typeof counts)[]) counts[name] += run.counts[name];

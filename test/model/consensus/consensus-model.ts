@@ -6,13 +6,13 @@
 
 import { Clients, serveClient } from './clients.ts';
 import type { ConsensusBug } from './consensus-bugs.ts';
-import { crash, damageRecord } from './faults.ts';
+import { crash, corruptRecord } from './faults.ts';
 import { History } from './history.ts';
 import { nextLayout, wantOthers } from './layouts.ts';
 import { takeRound } from './leader.ts';
 import { serveCall } from './owner.ts';
 import { anyOwner, collect, handOver, mend, repair, repairAll, report } from './maintenance.ts';
-import { endWait, hearAnswer } from './waits.ts';
+import { endWait, receiveResponse } from './waits.ts';
 import { type Counts, type Node, type Trace, World } from './world.ts';
 
 const steps = 1_500;
@@ -57,15 +57,15 @@ function act(world: World, node: Node, clients: Clients): void {
   if (world.chance(weather.restless)) takeRound(world, node);
   if (world.chance(weather.collections)) collect(world, node, clients);
   if (world.chance(0.1)) handOver(world, node);
-  const damaged = world.nodes.find((each) => each.held.damage > 0);
-  if (damaged !== undefined && world.chance(weather.reports)) report(world, damaged);
+  const corrupt = world.nodes.find((each) => each.held.damage > 0);
+  if (corrupt !== undefined && world.chance(weather.reports)) report(world, corrupt);
   if (world.chance(weather.repairs)) {
     const to = anyOwner(world, node);
     if (to !== undefined) repair(world, node, to);
     if (random.percent(20)) repairAll(world, node);
   }
   // Somebody compares, and sends what he has.
-  if (world.chance(weather.rot) && damageRecord(world, node)) repair(world, random.pick(world.nodes), node);
+  if (world.chance(weather.rot) && corruptRecord(world, node)) repair(world, random.pick(world.nodes), node);
   const { number, step, groups } = newestLayout;
   const mayBeFormer = step === 'tidy' && groups[0]?.includes(held.store) === false;
   if (number > held.layout && world.chance(mayBeFormer ? 0.2 : weather.news))
@@ -90,7 +90,7 @@ function deliverSome(world: World, clients: Clients): void {
     if (message.kind === 'response') clients.hear(message);
     else if (message.to.isUp) {
       if (message.kind === 'call') serveCall(world, message);
-      else if (message.kind === 'answer') hearAnswer(world, message);
+      else if (message.kind === 'answer') receiveResponse(world, message);
       else if (message.kind === 'damage') mend(world, message);
       else serveClient(world, message);
     }

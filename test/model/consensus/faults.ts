@@ -41,11 +41,11 @@ export function crash(world: World, node: Node): void {
 }
 
 /** The node's record fails its checksum from now on. False: it has none, or something else is lost already. */
-export function damageRecord(world: World, node: Node): boolean {
+export function corruptRecord(world: World, node: Node): boolean {
   const { record } = node.held;
   if (record === undefined || node.queue.length > 0 || !isWhole(world)) return false;
   world.trace?.(`${recordText(record)} is damaged on node ${node.index}`);
-  const damage = world.bug === 'damage-taken-for-absence' ? 0 : world.newDamage();
-  for (const state of [node.held, node.disk]) Object.assign(state, { record: undefined, damage });
+  const corruption = world.bug === 'damage-taken-for-absence' ? 0 : world.newCorruption();
+  for (const state of [node.held, node.disk]) Object.assign(state, { record: undefined, damage: corruption });
   return true;
 }

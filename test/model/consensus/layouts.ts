@@ -27,10 +27,10 @@ export function nextLayout(world: World): void {
       const isDropped = ({ record, layout }: OwnerState): boolean =>
         record === undefined && layout === number;
       // On the disk, too: otherwise a crash could bring the record back.
-      const isTidy = nodes.every(
+      const isClean = nodes.every(
         ({ held, disk }) => present.includes(held.store) || (isDropped(held) && isDropped(disk)),
       );
-      if (!isTidy && bug !== 'former-owners-keep-records') return;
+      if (!isClean && bug !== 'former-owners-keep-records') return;
       world.counts.changes++;
       add(world, 'settled', groups);
     }

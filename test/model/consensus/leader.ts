@@ -1,7 +1,7 @@
 /** A node that leads: it carries out what the generators of `src/core/linearizable` ask for, and takes rounds. */
 
 import type { OwnerCall } from '../../../src/core/linearizable/acceptor.ts';
-import type { AgreedRecord } from '../../../src/core/linearizable/linearizable-record.ts';
+import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import { type Asking, hasEnough, type OwnersCall } from '../../../src/core/linearizable/asking.ts';
 import { Leadership, type LedKey } from '../../../src/core/linearizable/leadership.ts';
 import { allOwners, type OwnerGroups } from '../../../src/core/linearizable/owner-groups.ts';
@@ -20,9 +20,9 @@ import {
 
 type Shown = readonly ShownState[] | undefined;
 
-export interface Question {
+export interface Query {
   readonly call: (owner: number) => OwnerCall | PromiseCall;
-  readonly record?: AgreedRecord;
+  readonly record?: LinearizableRecord;
   /** Which answers are enough: see `hasEnough`. */
   readonly needs: Parameters<typeof hasEnough>[0];
   readonly isForced?: boolean;
@@ -33,14 +33,14 @@ export function askOwners(
   world: World,
   node: Node,
   groups: OwnerGroups,
-  { call, record, needs, isForced = false }: Question,
+  { call, record, needs, isForced = false }: Query,
   end: (shown: Shown) => void,
 ): void {
   const wait: Wait = {
     answered: new Set(),
     shown: [],
     isEnough: (has) => hasEnough(needs, groups, has),
-    countsDamaged: needs === 'confirm',
+    countsCorrupt: needs === 'confirm',
     key: undefined,
     end,
   };
@@ -74,11 +74,11 @@ export function lead<Result>(
   end: (result: Result | undefined) => void,
 ): void {
   const present = presentLead(world, node);
-  if (present !== undefined) carryOut(world, node, present, begin, end);
+  if (present !== undefined) execute(world, node, present, begin, end);
   else {
     takeRound(world, node, (taken) => {
       if (taken === undefined) end(undefined);
-      else carryOut(world, node, taken, begin, end);
+      else execute(world, node, taken, begin, end);
     });
   }
 }
@@ -120,7 +120,7 @@ function presentLead(world: World, node: Node): Leadership | undefined {
   return node.lead;
 }
 
-function carryOut<Result>(
+function execute<Result>(
   world: World,
   node: Node,
   present: Leadership,
@@ -139,21 +139,21 @@ function carryOut<Result>(
       return;
     }
     const call = step.value;
-    const answered = (answers: Shown): void => {
+    const responded = (responses: Shown): void => {
       // What a majority has taken is decided, whatever has become of the round.
       const counts = call.kind === 'write' || presentLead(world, node) === present;
-      goOn(counts ? answers : undefined);
+      goOn(counts ? responses : undefined);
       if (call.kind !== 'write') return;
       for (const wait of [...node.waits]) if (wait.key === key) endWait(node, wait, []);
     };
-    if (presentLead(world, node) !== present) answered(undefined);
-    else carryOutCall(world, node, { lead: present, key }, call, answered);
+    if (presentLead(world, node) !== present) responded(undefined);
+    else executeCall(world, node, { lead: present, key }, call, responded);
   };
   goOn(undefined);
 }
 
 /** As the store does it, but for the planted bugs. */
-function carryOutCall(
+function executeCall(
   world: World,
   node: Node,
   { lead: { round, groups }, key }: { readonly lead: Leadership; readonly key: LedKey },
@@ -161,7 +161,7 @@ function carryOutCall(
   end: (shown: Shown) => void,
 ): void {
   const { bug } = world;
-  const ask = (question: Question): void => askOwners(world, node, groups, question, end);
+  const ask = (query: Query): void => askOwners(world, node, groups, query, end);
   switch (call.kind) {
     case 'read': {
       if (bug !== 'owners-not-asked') {
@@ -202,7 +202,7 @@ function carryOutCall(
         return;
       }
       node.waits.add({
-        ...{ answered: new Set(), shown: [], isEnough: () => false, countsDamaged: false },
+        ...{ answered: new Set(), shown: [], isEnough: () => false, countsCorrupt: false },
         ...{ key, end },
       });
   }
@@ -212,7 +212,7 @@ function write(
   world: World,
   key: LedKey,
   { record, mends }: Extract<OwnersCall, { readonly kind: 'write' }>,
-  ask: (question: Question) => void,
+  ask: (query: Query) => void,
   end: (shown: Shown) => void,
 ): void {
   const { bug } = world;

@@ -1,6 +1,6 @@
 /** What nodes do for the key when no client asks. */
 
-import type { AgreedRecord } from '../../../src/core/linearizable/linearizable-record.ts';
+import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import {
   collectDeletion,
   handOverKey,
@@ -17,7 +17,7 @@ import type { Message, Node, World } from './world.ts';
 /** The leader collects the key if it is deleted. */
 export function collect(world: World, node: Node, clients: Clients): void {
   if (node.lead === undefined) return;
-  const mayCollect = (present: Leadership, deletion: AgreedRecord): boolean => {
+  const mayCollect = (present: Leadership, deletion: LinearizableRecord): boolean => {
     const isLater =
       isCollectable(deletion, present) ||
       (world.bug === 'collected-in-its-own-round' && deletion.stamp !== 0 && deletion.value === undefined);
@@ -76,18 +76,18 @@ export function anyOwner(world: World, node: Node): Node | undefined {
 
 /** A damaged owner tells a node of its damage. */
 export function report(world: World, { held }: Node): void {
-  const { store: owner, damage } = held;
-  if (damage > 0) world.send({ kind: 'damage', to: world.random.pick(world.nodes), owner, damage });
+  const { store: owner, damage: corruption } = held;
+  if (corruption > 0) world.send({ kind: 'damage', to: world.random.pick(world.nodes), owner, damage: corruption });
 }
 
 export function mend(
   world: World,
-  { to, owner, damage }: Extract<Message, { readonly kind: 'damage' }>,
+  { to, owner, damage: corruption }: Extract<Message, { readonly kind: 'damage' }>,
 ): void {
   lead(
     world,
     to,
-    (present, key) => rewriteRecord(present, key, { owner, damage }),
+    (present, key) => rewriteRecord(present, key, { owner, damage: corruption }),
     () => undefined,
   );
 }

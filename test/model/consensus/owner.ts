@@ -1,16 +1,16 @@
 /** An owner of the key: it carries out what `acceptor.ts` decides, and answers when its disk has it. */
 
 import {
-  answerCall,
+  handleCall,
   type HeldRecord,
   type OwnerCall,
   type OwnerDecision,
 } from '../../../src/core/linearizable/acceptor.ts';
 import { promiseRound, withRound } from '../../../src/core/linearizable/partition-promise.ts';
 import { roundOf } from '../../../src/core/linearizable/stamp.ts';
-import { hearAnswer } from './waits.ts';
+import { receiveResponse } from './waits.ts';
 import {
-  type Answer,
+  type Response,
   type CallMessage,
   type Message,
   type OwnerState,
@@ -35,7 +35,7 @@ export function serveCall(world: World, message: CallMessage): void {
     return;
   }
   const shown = world.bug === 'queue-not-shown' && call.kind === 'read' ? { ...node.disk } : { ...held };
-  const { answer, promise, change } = decide(world, message);
+  const { response: answer, promise, change } = decide(world, message);
   // First of all, because a crash may cut the queue anywhere.
   if (promise !== held.promise) world.change(node, { promise });
   if (change === 'remove') {
@@ -44,7 +44,7 @@ export function serveCall(world: World, message: CallMessage): void {
     world.change(node, { record: undefined });
   }
   if (change === 'store') {
-    if (held.damage > 0) world.counts.mended++;
+    if (held.damage > 0) world.counts.repaired++;
     world.change(node, { record: message.record, damage: 0 });
   }
   reply(world, message, answer, shown);
@@ -66,10 +66,10 @@ function servePromise(world: World, message: CallMessage, { round, leader }: Pro
 /** As the store decides, but for the planted bugs. */
 function decide({ bug }: World, { to, call, isForced }: CallMessage): OwnerDecision {
   const { held } = to;
-  const { promise, record, damage } = held;
+  const { promise, record, damage: corruption } = held;
   const holds: HeldRecord =
-    damage > 0
-      ? { kind: 'damaged', damage }
+    corruption > 0
+      ? { kind: 'damaged', damage: corruption }
       : record === undefined
         ? { kind: 'absent' }
         : { kind: 'found', stamp: record.stamp };
@@ -78,24 +78,24 @@ function decide({ bug }: World, { to, call, isForced }: CallMessage): OwnerDecis
     const ignoresPromise =
       isForced || bug === (call.kind === 'copy' ? 'repairs-ignore-promises' : 'lower-round-accepted');
     const replaces = bug === 'damage-replaced-by-a-write';
-    const asked: OwnerCall = replaces ? { kind: 'write', stamp: call.stamp, mends: damage } : call;
-    if (!ignoresPromise) return answerCall(promise, holds, asked);
-    const decision = answerCall({ ...promise, round: 0 }, holds, asked);
+    const asked: OwnerCall = replaces ? { kind: 'write', stamp: call.stamp, mends: corruption } : call;
+    if (!ignoresPromise) return handleCall(promise, holds, asked);
+    const decision = handleCall({ ...promise, round: 0 }, holds, asked);
     return { ...decision, promise: withRound(promise, roundOf(call.stamp)) };
   }
-  const decision = answerCall(promise, holds, call);
+  const decision = handleCall(promise, holds, call);
   return bug === 'floor-forgotten' && call.kind === 'remove' ? { ...decision, promise } : decision;
 }
 
 /** The answer leaves when the disk has all that was queued before it. */
-function reply(world: World, message: CallMessage, answer: Answer, state: OwnerState): void {
+function reply(world: World, message: CallMessage, answer: Response, state: OwnerState): void {
   const { to: node, from, process, wait } = message;
   if (wait === undefined) return;
   const { store: owner, record, promise } = state;
   const shown = { owner, stamp: record?.stamp ?? 0, floor: promise.floor, record };
-  const response: Message = { kind: 'answer', to: from, process, wait, answer, shown };
+  const response: Message = { kind: 'answer', to: from, process, wait, response: answer, shown };
   const send = (): void => {
-    if (from === node) hearAnswer(world, response);
+    if (from === node) receiveResponse(world, response);
     else world.send(response);
   };
   const isHasty = world.bug === 'answered-before-stored' || world.bug === 'queue-not-shown';

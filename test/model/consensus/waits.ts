@@ -3,23 +3,23 @@
 import type { ShownState } from '../../../src/core/linearizable/shown-state.ts';
 import type { Message, Node, Wait, World } from './world.ts';
 
-export function hearAnswer(
+export function receiveResponse(
   world: World,
-  { to: node, process, wait, answer, shown }: Extract<Message, { readonly kind: 'answer' }>,
+  { to: node, process, wait, response, shown }: Extract<Message, { readonly kind: 'answer' }>,
 ): void {
   if (node.process !== process || !node.waits.has(wait)) return;
-  switch (answer.kind) {
+  switch (response.kind) {
     case 'wrong-layout':
-      if (answer.layout > node.held.layout) world.change(node, { layout: answer.layout });
+      if (response.layout > node.held.layout) world.change(node, { layout: response.layout });
       endWait(node, wait, undefined);
       return;
     case 'refused':
-      node.greatestRound = Math.max(node.greatestRound, answer.round);
-      if (world.bug !== 'refusal-ignored' && (node.lead?.round ?? answer.round) < answer.round)
+      node.greatestRound = Math.max(node.greatestRound, response.round);
+      if (world.bug !== 'refusal-ignored' && (node.lead?.round ?? response.round) < response.round)
         node.lead = undefined;
       return;
     case 'damaged':
-      if (wait.countsDamaged) count(node, wait, shown);
+      if (wait.countsCorrupt) count(node, wait, shown);
       return;
     case 'shown':
     case 'done':
@@ -28,11 +28,11 @@ export function hearAnswer(
 }
 
 function count(node: Node, wait: Wait, shown: ShownState): void {
-  const { answered, isEnough } = wait;
-  if (answered.has(shown.owner)) return;
-  answered.add(shown.owner);
+  const { answered: responded, isEnough } = wait;
+  if (responded.has(shown.owner)) return;
+  responded.add(shown.owner);
   wait.shown.push(shown);
-  if (isEnough((owner) => answered.has(owner))) endWait(node, wait, wait.shown);
+  if (isEnough((owner) => responded.has(owner))) endWait(node, wait, wait.shown);
 }
 
 /** `undefined`: whoever waits gives up. */

@@ -1,7 +1,7 @@
 /** The state of one run: nodes with their disks, the messages under way, and the layouts that there have been. */
 
-import type { OwnerAnswer, OwnerCall } from '../../../src/core/linearizable/acceptor.ts';
-import type { AgreedRecord } from '../../../src/core/linearizable/linearizable-record.ts';
+import type { OwnerResponse, OwnerCall } from '../../../src/core/linearizable/acceptor.ts';
+import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import type { Leadership, LedKey } from '../../../src/core/linearizable/leadership.ts';
 import type { OwnerGroups } from '../../../src/core/linearizable/owner-groups.ts';
 import {
@@ -29,7 +29,7 @@ export interface OwnerState {
   /** The number of the layout that it serves by. */
   layout: number;
   promise: PartitionPromise;
-  record: AgreedRecord | undefined;
+  record: LinearizableRecord | undefined;
   /** See `HeldRecord`. 0: none. */
   damage: number;
 }
@@ -47,7 +47,7 @@ export interface Wait {
   readonly shown: ShownState[];
   readonly isEnough: (has: (owner: number) => boolean) => boolean;
   /** Whether an owner with a damaged record has answered. */
-  readonly countsDamaged: boolean;
+  readonly countsCorrupt: boolean;
   /** The wait is for a write of this key to end. Nobody was asked. */
   readonly key: LedKey | undefined;
   /** Called once. */
@@ -90,15 +90,15 @@ export interface CallMessage {
   readonly layout: number;
   readonly call: OwnerCall | PromiseCall;
   /** With a write. */
-  readonly record: AgreedRecord | undefined;
+  readonly record: LinearizableRecord | undefined;
   /** `undefined`: nobody waits for an answer. */
   readonly wait: Wait | undefined;
   /** For a planted bug: taken whatever was promised. */
   readonly isForced: boolean;
 }
 
-export type Answer =
-  | OwnerAnswer
+export type Response =
+  | OwnerResponse
   /** The owner serves by this newer layout. */
   | { readonly kind: 'wrong-layout'; readonly layout: number };
 
@@ -109,7 +109,7 @@ export type Message =
       readonly to: Node;
       readonly process: number;
       readonly wait: Wait;
-      readonly answer: Answer;
+      readonly response: Response;
       readonly shown: ShownState;
     }
   | { readonly kind: 'damage'; readonly to: Node; readonly owner: number; readonly damage: number }
@@ -134,7 +134,7 @@ export interface Counts {
   /** Deletions that an owner has forgotten. */
   collected: number;
   /** Damaged records that were written again. */
-  mended: number;
+  repaired: number;
   /** Changes of owners that were completed. */
   changes: number;
   /** Reads that needed no leader. */
@@ -148,7 +148,7 @@ export class World {
   readonly weather: Weather;
   readonly nodes: readonly Node[];
   readonly layouts: Layout[];
-  readonly counts: Counts = { rounds: 0, collected: 0, mended: 0, changes: 0, quorumReads: 0 };
+  readonly counts: Counts = { rounds: 0, collected: 0, repaired: 0, changes: 0, quorumReads: 0 };
   readonly messages: Message[] = [];
   /** Messages that come only at a later step. */
   readonly late: { readonly at: number; readonly message: Message }[] = [];
@@ -239,7 +239,7 @@ export class World {
     return ++this.#stores;
   }
 
-  newDamage(): number {
+  newCorruption(): number {
     return ++this.#damages;
   }
 
@@ -282,7 +282,7 @@ function newNode(index: number, owner: OwnerState): Node {
 export const keyName = 'key';
 
 /** For traces. */
-export function recordText(record: AgreedRecord | undefined): string {
+export function recordText(record: LinearizableRecord | undefined): string {
   if (record === undefined) return 'nothing';
   const what = record.value === undefined ? 'deletion' : 'value';
   return `${what} ${stampText(record.stamp)} (revision ${stampText(record.revision)})`;

@@ -2,7 +2,7 @@
 
 import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
-import type { ClusterMap, Decider, Owners } from './cluster-map.ts';
+import type { ClusterMap, VoterEntry, Owners } from './cluster-map.ts';
 import { crash } from './faults.ts';
 import { isUsable, type Node, type World } from './world.ts';
 
@@ -23,7 +23,7 @@ export function nextMap(world: World, map: ClusterMap): ClusterMap | undefined {
     step,
     owners: now,
     next: then,
-    deciders: nextDeciders(world, map, now),
+    deciders: nextVoters(world, map, now),
     settled: step === 'settled' ? settledHints(world) : map.settled,
   });
   if (next === undefined) {
@@ -79,18 +79,18 @@ function planOwners(world: World, present: readonly Owners[]): readonly Owners[]
 }
 
 /** Mostly present deciders that own keys, because other nodes may leave. Now and then anybody, also with a new disk. */
-function nextDeciders(world: World, { deciders }: ClusterMap, owners: readonly Owners[]): readonly Decider[] {
+function nextVoters(world: World, { deciders: voters }: ClusterMap, owners: readonly Owners[]): readonly VoterEntry[] {
   const owning = new Set<NodeId>(owners.flat());
   const rank = ({ id, store }: Node): number => {
     if (world.random.percent(10)) return 3;
-    const votes = deciders.some((decider) => decider.node === id && decider.store === store);
+    const votes = voters.some((voter) => voter.node === id && voter.store === store);
     return (owning.has(id) ? 2 : 0) + (votes ? 1 : 0);
   };
   return world
     .shuffled(world.nodes.filter(({ state }) => state !== 'left'))
     .map((node) => ({ node, rank: rank(node) }))
     .sort((a, b) => b.rank - a.rank)
-    .slice(0, deciders.length)
+    .slice(0, voters.length)
     .map(({ node: { id, store } }) => ({ node: id, store }));
 }
 
@@ -99,7 +99,7 @@ export function leave(world: World, node: Node): void {
   const { id, map, records, hints } = node;
   if (map.number < 2 || map.step !== 'settled' || map !== world.newestMap) return;
   if (map.owners.some((owners) => owners.includes(id))) return;
-  if (map.deciders.some((decider) => decider.node === id)) return;
+  if (map.deciders.some((voter) => voter.node === id)) return;
   if (records.some(({ seen }) => seen !== 0)) return;
   if (hints.length > 0 && world.bug !== 'leaves-with-hints') return;
   if (world.nodes.filter(isUsable).length <= nodesMin) return;

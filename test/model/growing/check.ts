@@ -41,7 +41,7 @@ interface KeyHistory {
   excusedDeletions: number;
 }
 
-export class Judge {
+export class Evaluator {
   violation: GrowingViolation | undefined;
   readonly #keys: readonly KeyHistory[];
   readonly #maps = new Map<number, ClusterMap>();
@@ -80,15 +80,15 @@ export class Judge {
     return { mustKnow, shownBefore: shown, deleted };
   }
 
-  readAnswered(key: number, level: OwnerLevel, promise: ReadPromise, answer: HeldRecord): void {
+  readResponded(key: number, level: OwnerLevel, promise: ReadPromise, response: HeldRecord): void {
     const history = this.#history(key);
-    const unknown = ~(answer.seen | history.collected);
+    const unknown = ~(response.seen | history.collected);
     const where = `key ${key}, read at ${level}`;
     if ((promise.mustKnow & unknown) !== 0) this.#report('acknowledged write lost', where);
     if (level === 'one') return;
     if ((promise.shownBefore & unknown) !== 0) this.#report('read went back', where);
-    if ((promise.deleted & answer.live) !== 0) this.#report('deleted value came back', where);
-    history.shown |= answer.seen;
+    if ((promise.deleted & response.live) !== 0) this.#report('deleted value came back', where);
+    history.shown |= response.seen;
   }
 
   /** What every read at this level must know now, unless it was collected. */

@@ -2,7 +2,7 @@
 
 import { assert } from '../../../src/core/assert.ts';
 import {
-  type AnswerGroup,
+  type ResponseGroup,
   countIn,
   lackingGroup,
   requirementOf,
@@ -39,7 +39,7 @@ export function startWrite(world: World, coordinator: Node): void {
     const epoch = ++coordinator.epoch;
     coordinator.hints.push({ key, epoch, record: { seen: bit, live: bit }, delivery: undefined });
     world.hinted[key]?.push({ node: coordinator, bit, epoch });
-    world.judge.writeAcknowledged(key, 'any', bit, 0);
+    world.check.writeAcknowledged(key, 'any', bit, 0);
     world.trace?.(`${coordinator.id} keeps a hint of write ${number} of key ${key}`);
     return;
   }
@@ -72,8 +72,8 @@ export function startRead(world: World, coordinator: Node): void {
   const request: ReadRequest = {
     ...newRequest(coordinator, key, level),
     kind: 'read',
-    promise: world.judge.promiseTo(key, level),
-    answers: new Map(),
+    promise: world.check.promiseTo(key, level),
+    responses: new Map(),
     merged: undefined,
     holders: new Set(),
   };
@@ -92,7 +92,7 @@ function newRequest(coordinator: Node, key: number, level: OwnerLevel): NewReque
 
 /** Places the request by the map that its coordinator has now. Answers from before count no more. */
 export function placeAnew(world: World, request: ClientRequest): void {
-  const keepsAnswers = world.bug === 'answers-kept';
+  const keepsResponses = world.bug === 'answers-kept';
   request.map = request.coordinator.map;
   request.attempt++;
   const { kind, level, key, map } = request;
@@ -103,15 +103,15 @@ export function placeAnew(world: World, request: ClientRequest): void {
       groups: request.groups,
       syncedOnly: false,
     });
-    if (keepsAnswers) for (const node of request.storedBy) request.core.acknowledged(node, true);
+    if (keepsResponses) for (const node of request.storedBy) request.core.acknowledged(node, true);
     else request.storedBy.clear();
-  } else if (!keepsAnswers) {
-    request.answers.clear();
+  } else if (!keepsResponses) {
+    request.responses.clear();
     request.holders.clear();
     request.merged = undefined;
   }
   ask(world, request);
-  if (keepsAnswers) consider(world, request);
+  if (keepsResponses) consider(world, request);
 }
 
 /** How many of which owners a request needs. */
@@ -121,7 +121,7 @@ export function groupsFor(
   level: OwnerLevel,
   map: ClusterMap,
   key: number,
-): readonly AnswerGroup[] {
+): readonly ResponseGroup[] {
   let owners = ownerSets(map, key);
   if (bug === `${kind}s-old-only`) owners = owners.slice(0, 1);
   if (bug === `${kind}s-new-only`) owners = owners.slice(-1);
@@ -140,11 +140,11 @@ export function ask(world: World, request: ClientRequest): void {
     sendRepairs(world, request, request.merged);
     return;
   }
-  const { coordinator, key, map, groups, answers, attempt } = request;
+  const { coordinator, key, map, groups, responses, attempt } = request;
   const asked = new Set<NodeId>();
   for (const group of groups) {
-    const silent = world.shuffled(group.nodes.filter((node) => !answers.has(node)));
-    const lacking = group.answers - countIn(group, (node) => answers.has(node));
+    const silent = world.shuffled(group.nodes.filter((node) => !responses.has(node)));
+    const lacking = group.responses - countIn(group, (node) => responses.has(node));
     for (const node of silent.slice(0, Math.max(0, lacking))) asked.add(node);
   }
   for (const node of asked) world.send('read', coordinator, world.node(node), map, key, { request, attempt });
@@ -170,7 +170,7 @@ function sendRepairs(world: World, request: ReadRequest, record: HeldRecord): vo
   }
 }
 
-function nodesOf(groups: readonly AnswerGroup[]): Set<NodeId> {
+function nodesOf(groups: readonly ResponseGroup[]): Set<NodeId> {
   return new Set(groups.flatMap(({ nodes }) => nodes));
 }
 
@@ -183,7 +183,7 @@ export function hear(world: World, request: ClientRequest, { kind, from, attempt
   } else if (kind === 'stored') {
     request.holders.add(from.id);
   } else if (request.merged === undefined) {
-    request.answers.set(from.id, record);
+    request.responses.set(from.id, record);
   }
   consider(world, request);
 }
@@ -194,19 +194,19 @@ function consider(world: World, request: ClientRequest): void {
   if (request.kind === 'write') {
     if (request.core?.step().kind !== 'done') return;
     world.endRequest(request);
-    world.judge.writeAcknowledged(key, level, request.bit, request.deletes);
+    world.check.writeAcknowledged(key, level, request.bit, request.deletes);
     world.trace?.(`${coordinator.id} acknowledges write ${31 - Math.clz32(request.bit)} of key ${key}`);
     return;
   }
-  const { answers, holders } = request;
+  const { responses, holders } = request;
   // From QUORUM upwards, a read waits until enough replicas hold what it shows. So no later read shows less.
   const isShort = (): boolean =>
     level !== 'one' && lackingGroup(groups, (node) => holders.has(node)) !== undefined;
   if (request.merged === undefined) {
-    if (lackingGroup(groups, (node) => answers.has(node)) !== undefined) return;
-    const merged = [...answers.values()].reduce(mergeHeld, nothingHeld);
+    if (lackingGroup(groups, (node) => responses.has(node)) !== undefined) return;
+    const merged = [...responses.values()].reduce(mergeHeld, nothingHeld);
     request.merged = merged;
-    for (const [node, record] of answers) if (isSameHeld(record, merged)) holders.add(node);
+    for (const [node, record] of responses) if (isSameHeld(record, merged)) holders.add(node);
     if (isShort()) sendRepairs(world, request, merged);
   }
   if (isShort()) return;
@@ -214,7 +214,7 @@ function consider(world: World, request: ClientRequest): void {
   world.trace?.(
     `${coordinator.id} reads key ${key} at ${level}: knows ${writesIn(request.merged.seen)}, shows ${writesIn(request.merged.live)}`,
   );
-  world.judge.readAnswered(key, level, request.promise, request.merged);
+  world.check.readResponded(key, level, request.promise, request.merged);
 }
 
 /** For traces: the numbers of the writes. */

@@ -6,7 +6,7 @@ import type { NodeId } from '../../../src/core/identity.ts';
 export type Owners = readonly NodeId[];
 
 /** A decider is a data store and not a node: a node with an empty disk has another store, and no vote. */
-export interface Decider {
+export interface VoterEntry {
   readonly node: NodeId;
   readonly store: number;
 }
@@ -22,7 +22,7 @@ export interface ClusterMap {
   readonly owners: readonly Owners[];
   /** By key. Only under `copy` and `both`. */
   readonly next: readonly Owners[] | undefined;
-  readonly deciders: readonly Decider[];
+  readonly deciders: readonly VoterEntry[];
   /** By node, when the last change ended: hints up to this number were delivered. */
   readonly settled: ReadonlyMap<NodeId, number>;
 }
@@ -47,8 +47,8 @@ export function isNextOwner(map: ClusterMap, key: number, node: NodeId): boolean
 }
 
 /** For traces. */
-export function describeMap({ number, step, owners, next, deciders }: ClusterMap): string {
+export function describeMap({ number, step, owners, next, deciders: voters }: ClusterMap): string {
   const change = next === undefined ? '' : `, next ${next.map((nodes) => nodes.join(' ')).join(' | ')}`;
-  const votes = deciders.map(({ node, store }) => `${node}/${store}`).join(' ');
+  const votes = voters.map(({ node, store }) => `${node}/${store}`).join(' ');
   return `map ${number} ${step}: owners ${owners.map((nodes) => nodes.join(' ')).join(' | ')}${change}, deciders ${votes}`;
 }

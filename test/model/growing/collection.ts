@@ -25,7 +25,7 @@ export function collectDeletions(world: World): void {
   world.messages = world.messages.filter((message) => message.key !== key);
   for (const request of world.requests) if (request.key === key) world.endRequest(request);
   for (const owner of owners) owner.records[key] = nothingHeld;
-  world.judge.collected(key, record);
+  world.check.collected(key, record);
   world.collections++;
   world.trace?.(`the deletions of key ${key} are collected`);
 }

@@ -26,7 +26,7 @@ export function loseDisk(world: World): void {
   const node = world.random.pick(world.nodes.filter(isUsable));
   for (let key = 0; key < keyCount; key++) {
     const hints = node.hints.filter((hint) => hint.key === key).map(({ record }) => record);
-    world.judge.diskLost(key, hints.reduce(mergeHeld, node.records[key] ?? nothingHeld));
+    world.check.diskLost(key, hints.reduce(mergeHeld, node.records[key] ?? nothingHeld));
   }
   crash(world, node);
   node.hasLostDisk = true;

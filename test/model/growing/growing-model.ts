@@ -28,16 +28,16 @@ export interface GrowingRun {
 /** One run, wholly determined by its seed. */
 export function runGrowingModel(seed: number, bug?: GrowingBug, trace?: Trace): GrowingRun {
   const world = new World(seed, bug, trace);
-  const { judge, random } = world;
+  const { check, random } = world;
   const diskLostAt = world.mayLoseDisk ? random.below(steps) : undefined;
-  for (let step = 0; step < steps && judge.violation === undefined; step++) {
+  for (let step = 0; step < steps && check.violation === undefined; step++) {
     if (step === diskLostAt) loseDisk(world);
     if (world.messages.length > 0 && random.percent(88)) deliverOne(world);
     else act(world, random.pick(world.nodes));
     if (step % stepsPerCheck === 0) checkPossibleReads(world);
   }
-  if (judge.violation === undefined) checkWhatIsLeft(world);
-  return { violation: judge.violation, changes: world.changes, collections: world.collections };
+  if (check.violation === undefined) checkWhatIsLeft(world);
+  return { violation: check.violation, changes: world.changes, collections: world.collections };
 }
 
 /** Any message may come next. */
@@ -82,8 +82,8 @@ function act(world: World, node: Node): void {
 
 /** One of the deciders that the node knows does something for the next map. */
 function driveAnywhere(world: World, { map }: Node): void {
-  const decider = world.node(world.random.pick(map.deciders).node);
-  if (decider.state === 'up') driveChange(world, decider);
+  const voter = world.node(world.random.pick(map.deciders).node);
+  if (voter.state === 'up') driveChange(world, voter);
 }
 
 /** A coordinator gives up, or asks again. */
@@ -99,11 +99,11 @@ function continueRequest(world: World): void {
 }
 
 /** In the end everything comes to the owners, so an acknowledged write must be somewhere, also one at ONE or ANY. */
-function checkWhatIsLeft({ nodes, judge }: World): void {
+function checkWhatIsLeft({ nodes, check }: World): void {
   const present = nodes.filter(({ state }) => state !== 'left');
   for (let key = 0; key < keyCount; key++) {
     const records = present.map((node) => node.records[key] ?? nothingHeld);
     const hinted = present.flatMap(({ hints }) => hints.filter((hint) => hint.key === key));
-    judge.atTheEnd(key, [...records, ...hinted.map(({ record }) => record)].reduce(mergeHeld, nothingHeld));
+    check.atTheEnd(key, [...records, ...hinted.map(({ record }) => record)].reduce(mergeHeld, nothingHeld));
   }
 }

@@ -15,9 +15,9 @@ export function checkPossibleReads(world: World): void {
 }
 
 function checkRead(world: World, key: number, level: OwnerLevel): void {
-  const { judge, newestMap } = world;
+  const { check, newestMap } = world;
   const groups = groupsFor(world, 'read', level, newestMap, key);
-  const promised = judge.mustBeRead(key, level);
+  const promised = check.mustBeRead(key, level);
   let missed = 0;
   for (const { nodes } of groups) {
     for (const id of nodes) missed |= promised & ~(world.node(id).records[key]?.seen ?? 0);
@@ -30,6 +30,6 @@ function checkRead(world: World, key: number, level: OwnerLevel): void {
       return isUsable(node) && ((node.records[key]?.seen ?? 0) & bit) === 0;
     };
     // Those that lack the write would be enough for an answer.
-    if (lackingGroup(groups, lacksIt) === undefined) judge.readWouldMiss(key, level, bit);
+    if (lackingGroup(groups, lacksIt) === undefined) check.readWouldMiss(key, level, bit);
   }
 }

@@ -56,8 +56,8 @@ function continueProposal(world: World, node: Node, proposal: Proposal): void {
   const { base, ballot, promises, acceptedBy } = proposal;
   if (isEnough(world, base, promises.size)) proposal.map ??= chooseMap(world, proposal);
   const { map } = proposal;
-  for (const decider of base.deciders) {
-    const to = world.node(decider.node);
+  for (const voter of base.deciders) {
+    const to = world.node(voter.node);
     if (map !== undefined) {
       if (!acceptedBy.has(to.id)) world.send('accept', node, to, base, noKey, { accepted: { ballot, map } });
     } else if (!promises.has(to.id)) {
@@ -115,7 +115,7 @@ export function countVote(world: World, node: Node, { kind, from, map, ballot, a
 }
 
 function decide(world: World, node: Node, map: ClusterMap): void {
-  world.judge.mapDecided(map);
+  world.check.mapDecided(map);
   if (map.number > world.newestMap.number) {
     if (map.step === 'settled' && map.owners !== world.newestMap.owners) world.changes++;
     world.newestMap = map;
@@ -125,15 +125,15 @@ function decide(world: World, node: Node, map: ClusterMap): void {
   for (const to of world.nodes) if (to !== node) world.send('map', node, to, map, noKey);
 }
 
-function isEnough(world: World, { deciders }: ClusterMap, votes: number): boolean {
-  return votes >= (world.bug === 'one-vote-decides' ? 1 : quorumOf(deciders.length));
+function isEnough(world: World, { deciders: voters }: ClusterMap, votes: number): boolean {
+  return votes >= (world.bug === 'one-vote-decides' ? 1 : quorumOf(voters.length));
 }
 
 /** Votes belong to data stores: a decider that lost its disk has none until a later map names its new store. */
-function hasVote(world: World, { id, store }: Node, { deciders }: ClusterMap): boolean {
+function hasVote(world: World, { id, store }: Node, { deciders: voters }: ClusterMap): boolean {
   const isNamed = (node: NodeId, named: number): boolean =>
     node === id && (named === store || world.bug === 'votes-follow-the-node');
-  return deciders.some((decider) => isNamed(decider.node, decider.store));
+  return voters.some((voter) => isNamed(voter.node, voter.store));
 }
 
 function votesFor(node: Node, number: number): Votes {

@@ -40,7 +40,7 @@ export function deliver(world: World, message: Message): void {
       if (request !== undefined) hear(world, request, message);
       return;
     case 'compared':
-      endComparison(world, node, message);
+      endExchange(world, node, message);
       return;
     case 'handed-over':
       if (node.handingOver[key]?.map === map) node.handingOver[key].reached.add(from.id);
@@ -53,11 +53,11 @@ export function deliver(world: World, message: Message): void {
     case 'compare':
     case 'hand-over':
     case 'hint':
-      if (!node.hasLostDisk) serve(world, message, answers[kind]);
+      if (!node.hasLostDisk) serve(world, message, responses[kind]);
   }
 }
 
-const answers = {
+const responses = {
   store: 'stored',
   read: 'answer',
   compare: 'compared',
@@ -66,7 +66,7 @@ const answers = {
 } as const;
 
 /** Serves a call that was placed by the map that the node has itself, and refuses one that was placed by an older map. */
-function serve(world: World, message: Message, answer: Message['kind']): void {
+function serve(world: World, message: Message, response: Message['kind']): void {
   const { kind, from, to: node, map, key, request, attempt, hint } = message;
   world.learn(node, map);
   const { bug } = world;
@@ -79,7 +79,7 @@ function serve(world: World, message: Message, answer: Message['kind']): void {
   }
   if (kind !== 'read') take(node, key, message.record);
   const record = recordOf(node, key);
-  world.send(answer, node, from, map, key, { record, request, attempt, hint });
+  world.send(response, node, from, map, key, { record, request, attempt, hint });
 }
 
 function recordOf(node: Node, key: number): HeldRecord {
@@ -104,7 +104,7 @@ function sourcesNeeded({ bug, mayLoseDisk }: World, old: Owners): number {
 }
 
 /** An old owner has told a new one what it holds. */
-function endComparison(world: World, node: Node, { from, map, key, record }: Message): void {
+function endExchange(world: World, node: Node, { from, map, key, record }: Message): void {
   if (node.hasLostDisk) return;
   if (!isOwner(node.map, key, node.id) && !isNextOwner(node.map, key, node.id)) return;
   take(node, key, record);
@@ -118,8 +118,8 @@ function endComparison(world: World, node: Node, { from, map, key, record }: Mes
 
 function finishIfCompared(world: World, node: Node, key: number, { map, reached }: Progress): void {
   const old = map.owners[key] as Owners;
-  const answers = sourcesNeeded(world, old);
-  if (lackingGroup([{ nodes: old, answers }], (id) => reached.has(id)) !== undefined) return;
+  const responses = sourcesNeeded(world, old);
+  if (lackingGroup([{ nodes: old, responses }], (id) => reached.has(id)) !== undefined) return;
   node.finished[key] = map.number;
   world.trace?.(`${node.id} has finished key ${key} under map ${map.number}`);
 }
@@ -166,7 +166,7 @@ function fill(world: World, node: Node, key: number): void {
   }
   // With no more than the rule asks for: what others bring would hide what the rule has missed.
   const lacking =
-    sourcesNeeded(world, old) - countIn({ nodes: old, answers: 0 }, (each) => reached.has(each));
+    sourcesNeeded(world, old) - countIn({ nodes: old, responses: 0 }, (each) => reached.has(each));
   const silent = world.shuffled(old.filter((each) => !reached.has(each)));
   for (const to of silent.slice(0, Math.max(1, lacking))) {
     world.send('compare', node, world.node(to), map, key, { record });
@@ -209,7 +209,7 @@ export function deliverHint(world: World, node: Node): void {
   const { key, record } = hint;
   const sets = ownerSets(map, key);
   const isAlive = (owner: Owners[number]): boolean => isUsable(world.node(owner));
-  const quorums = sets.map((nodes) => ({ nodes, answers: quorumOf(nodes.length) }));
+  const quorums = sets.map((nodes) => ({ nodes, responses: quorumOf(nodes.length) }));
   if (lackingGroup(quorums, isAlive) !== undefined) return;
   if (hint.delivery?.map !== map) hint.delivery = { map, reached: new Set(), record };
   const { reached } = hint.delivery;

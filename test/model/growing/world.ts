@@ -1,13 +1,13 @@
 /** The state of one run: nodes with their disks, the messages under way, and the requests of clients. */
 
-import type { AnswerGroup } from '../../../src/core/coordinator/consistency-level.ts';
+import type { ResponseGroup } from '../../../src/core/coordinator/consistency-level.ts';
 import type { WriteCore } from '../../../src/core/coordinator/write-core.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { ClusterMap, Owners } from './cluster-map.ts';
 import type { GrowingBug } from './growing-bugs.ts';
 import { type HeldRecord, nothingHeld } from './held-record.ts';
-import { Judge, type OwnerLevel, type ReadPromise } from './check.ts';
+import { Evaluator, type OwnerLevel, type ReadPromise } from './check.ts';
 
 export const keyCount = 2;
 /** Of messages about maps. */
@@ -91,7 +91,7 @@ interface RequestState {
   map: ClusterMap;
   /** Counts up when the request is placed anew. Answers name it. */
   attempt: number;
-  groups: readonly AnswerGroup[];
+  groups: readonly ResponseGroup[];
   isOver: boolean;
 }
 
@@ -107,7 +107,7 @@ export interface WriteRequest extends RequestState {
 export interface ReadRequest extends RequestState {
   readonly kind: 'read';
   readonly promise: ReadPromise;
-  readonly answers: Map<NodeId, HeldRecord>;
+  readonly responses: Map<NodeId, HeldRecord>;
   merged: HeldRecord | undefined;
   /** Those that hold at least what `merged` says. */
   readonly holders: Set<NodeId>;
@@ -159,7 +159,7 @@ export class World {
   readonly random: SeededRandom;
   readonly bug: GrowingBug | undefined;
   readonly trace: Trace | undefined;
-  readonly judge: Judge = new Judge(keyCount);
+  readonly check: Evaluator = new Evaluator(keyCount);
   readonly firstMap: ClusterMap;
   readonly nodes: readonly Node[];
   /**
@@ -204,8 +204,8 @@ export class World {
       { length: keyCount },
       (): Owners => this.shuffled(ids).slice(0, this.random.pick([1, 3, 3, 3, 5])),
     );
-    const deciders = ids.slice(0, this.random.pick([1, 3, 3, 5])).map((node, store) => ({ node, store }));
-    this.firstMap = { number: 1, step: 'settled', owners, next: undefined, deciders, settled: new Map() };
+    const voters = ids.slice(0, this.random.pick([1, 3, 3, 5])).map((node, store) => ({ node, store }));
+    this.firstMap = { number: 1, step: 'settled', owners, next: undefined, deciders: voters, settled: new Map() };
     this.newestMap = this.firstMap;
     this.nodes = ids.map((id, store) => newNode(id, store, this.firstMap));
     for (const node of this.nodes) this.#byId.set(node.id, node);

@@ -2,13 +2,13 @@
 
 import type { ChangeLog } from '../../../src/core/watch/change-log.ts';
 import type { LogPlace } from '../../../src/core/watch/resume-point.ts';
-import { type Home, keyCount, type World } from './world.ts';
+import { type Replica, keyCount, type World } from './world.ts';
 
-interface Comparison {
-  readonly own: Home;
-  readonly peer: Home;
+interface Exchange {
+  readonly own: Replica;
+  readonly peer: Replica;
   readonly begunAt: number;
-  /** See `ComparedHome`. */
+  /** See `ComparedReplica`. */
   readonly heldTo: number | undefined;
   readonly log: ChangeLog;
   /** The keys of which both are homes. */
@@ -20,21 +20,21 @@ interface Comparison {
   theirs: number;
 }
 
-export class Comparisons {
+export class Exchanges {
   readonly #world: World;
-  #all: Comparison[] = [];
+  #all: Exchange[] = [];
 
   constructor(world: World) {
     this.#world = world;
   }
 
   /** `settles`: a watch waits until the peer holds all that this home has. */
-  begin(own: Home, peer: Home, settles = false): void {
+  begin(own: Replica, peer: Replica, settles = false): void {
     const { bug, now } = this.#world;
     if (own === peer || !own.isUp || !peer.isUp || this.#all.some((other) => other.own === own)) return;
     const keys = Array.from({ length: keyCount }, (_, key) => key).filter((key) => {
-      const homes = this.#world.homesOfKey(key);
-      return homes.includes(own) && homes.includes(peer);
+      const replicas = this.#world.replicasOfKey(key);
+      return replicas.includes(own) && replicas.includes(peer);
     });
     const { log } = own;
     if (settles && bug !== 'flush-left-out') this.#world.flush(own);
@@ -44,67 +44,67 @@ export class Comparisons {
   }
 
   /** What a node had under way ends with it. */
-  stopped(home: Home): void {
-    this.#all = this.#all.filter(({ own, peer }) => own !== home && peer !== home);
+  stopped(replica: Replica): void {
+    this.#all = this.#all.filter(({ own, peer }) => own !== replica && peer !== replica);
   }
 
   advance(percent: number): void {
     const { random, isCalm } = this.#world;
-    for (const comparison of [...this.#all]) {
+    for (const exchange of [...this.#all]) {
       if (!random.percent(percent)) continue;
-      if (isCalm || !random.percent(2)) this.#advance(comparison);
-      else this.#breakOff(comparison);
+      if (isCalm || !random.percent(2)) this.#advance(exchange);
+      else this.#breakOff(exchange);
     }
   }
 
-  #breakOff(comparison: Comparison): void {
-    if (this.#world.bug === 'broken-off-counts' && comparison.step !== 'first') this.#ended(comparison);
-    this.#remove(comparison);
+  #breakOff(exchange: Exchange): void {
+    if (this.#world.bug === 'broken-off-counts' && exchange.step !== 'first') this.#ended(exchange);
+    this.#remove(exchange);
   }
 
-  #advance(comparison: Comparison): void {
-    const { own, peer, keys, at } = comparison;
+  #advance(exchange: Exchange): void {
+    const { own, peer, keys, at } = exchange;
     const world = this.#world;
     const key = keys[at] as number;
-    switch (comparison.step) {
+    switch (exchange.step) {
       case 'first':
-        comparison.place = world.writtenPlace(peer);
-        comparison.step = keys.length > 0 ? 'hash' : 'end';
+        exchange.place = world.writtenPlace(peer);
+        exchange.step = keys.length > 0 ? 'hash' : 'end';
         return;
       case 'hash':
-        comparison.theirs = peer.taken[key] as number;
-        if (own.taken[key] === comparison.theirs) this.#next(comparison);
-        else comparison.step = 'list';
+        exchange.theirs = peer.taken[key] as number;
+        if (own.taken[key] === exchange.theirs) this.#next(exchange);
+        else exchange.step = 'list';
         return;
       case 'list':
-        comparison.theirs = peer.disk[key] as number;
-        if (own.disk[key] === comparison.theirs) {
-          this.#next(comparison);
+        exchange.theirs = peer.disk[key] as number;
+        if (own.disk[key] === exchange.theirs) {
+          this.#next(exchange);
           return;
         }
-        world.take(own, key, comparison.theirs, true);
+        world.take(own, key, exchange.theirs, true);
         world.flush(own);
-        comparison.step = 'peer takes';
+        exchange.step = 'peer takes';
         return;
       case 'peer takes':
         world.take(peer, key, own.disk[key] as number, true);
-        this.#next(comparison);
+        this.#next(exchange);
         return;
       case 'end':
         if (world.bug !== 'end-in-memory') world.flush(peer);
-        if (comparison.heldTo !== undefined && world.bug !== 'listed-too-early') world.flush(own);
-        if (world.bug === 'place-read-late') comparison.place = world.writtenPlace(peer);
-        this.#ended(comparison);
-        this.#remove(comparison);
+        if (exchange.heldTo !== undefined && world.bug !== 'listed-too-early') world.flush(own);
+        if (world.bug === 'place-read-late') exchange.place = world.writtenPlace(peer);
+        this.#ended(exchange);
+        this.#remove(exchange);
     }
   }
 
-  #next(comparison: Comparison): void {
-    comparison.at++;
-    comparison.step = comparison.at < comparison.keys.length ? 'hash' : 'end';
+  #next(exchange: Exchange): void {
+    exchange.at++;
+    exchange.step = exchange.at < exchange.keys.length ? 'hash' : 'end';
   }
 
-  #ended({ own, peer, begunAt, heldTo, log, place }: Comparison): void {
+  #ended({ own, peer, begunAt, heldTo, log, place }: Exchange): void {
     this.#world.log(
       () => `${own.id} has compared with ${peer.id} at ${own.log.end}, and it was at ${place?.position}`,
     );
@@ -113,7 +113,7 @@ export class Comparisons {
     own.compared.add({ node: peer.id, begunAtMicros: begunAt, heldTo: held, endedAt: own.log.end, place });
   }
 
-  #remove(comparison: Comparison): void {
-    this.#all = this.#all.filter((other) => other !== comparison);
+  #remove(exchange: Exchange): void {
+    this.#all = this.#all.filter((other) => other !== exchange);
   }
 }

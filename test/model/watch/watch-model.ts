@@ -3,7 +3,7 @@
  * homes stop and start, and logs are short. `README.md` says what is checked, and what is taken for granted.
  */
 
-import { Comparisons } from './comparisons.ts';
+import { Exchanges } from './comparisons.ts';
 import type { WatchBug } from './watch-bugs.ts';
 import { Watcher } from './watcher.ts';
 import { type Trace, World } from './world.ts';
@@ -21,45 +21,45 @@ export interface WatchModelRun {
 /** One run, wholly determined by its seed. */
 export function runWatchModel(seed: number, bug?: WatchBug, trace?: Trace): WatchModelRun {
   const world = new World(seed, bug, trace);
-  const { random, homes } = world;
-  const comparisons = new Comparisons(world);
-  const watchers = [1, 2].map((at) => new Watcher(world, comparisons, `w${at}`, at === 1));
+  const { random, homes: replicas } = world;
+  const exchanges = new Exchanges(world);
+  const watchers = [1, 2].map((at) => new Watcher(world, exchanges, `w${at}`, at === 1));
   const stopsPerMille = random.pick([0, 2, 10]);
   const watcherPercents = watchers.map(() => random.pick([5, 40, 90]));
   for (; world.now <= steps && world.violation === undefined; world.now++) {
     if (random.percent(6)) world.write();
     if (random.percent(30)) world.deliver();
     if (random.percent(10)) world.acknowledge();
-    for (const home of homes) {
-      if (home.isUp && random.percent(home.diskPercent)) world.store(home);
-      if (!home.isUp && random.percent(4)) world.start(home);
-      else if (home.isUp && random.below(1_000) < stopsPerMille) {
-        comparisons.stopped(home);
-        world.stop(home);
+    for (const replica of replicas) {
+      if (replica.isUp && random.percent(replica.diskPercent)) world.store(replica);
+      if (!replica.isUp && random.percent(4)) world.start(replica);
+      else if (replica.isUp && random.below(1_000) < stopsPerMille) {
+        exchanges.stopped(replica);
+        world.stop(replica);
       }
     }
-    if (random.below(1_000) < 2) world.beginLog(random.pick(homes));
-    if (random.percent(10)) comparisons.begin(random.pick(homes), random.pick(homes));
-    comparisons.advance(50);
+    if (random.below(1_000) < 2) world.beginLog(random.pick(replicas));
+    if (random.percent(10)) exchanges.begin(random.pick(replicas), random.pick(replicas));
+    exchanges.advance(50);
     for (const [at, watcher] of watchers.entries())
       if (random.percent(watcherPercents[at] as number)) watcher.advance();
   }
-  if (world.violation === undefined) comeToRest(world, comparisons, watchers);
+  if (world.violation === undefined) comeToRest(world, exchanges, watchers);
   return { violation: world.violation, gaps: world.gaps, moves: world.moves };
 }
 
 /** All that is under way arrives, and all homes become equal. Then every watcher has to know everything. */
-function comeToRest(world: World, comparisons: Comparisons, watchers: readonly Watcher[]): void {
-  const { homes, random } = world;
+function comeToRest(world: World, exchanges: Exchanges, watchers: readonly Watcher[]): void {
+  const { homes: replicas, random } = world;
   world.isCalm = true;
-  for (const home of homes) if (!home.isUp) world.start(home);
+  for (const replica of replicas) if (!replica.isUp) world.start(replica);
   world.deliverAll();
   for (const end = world.now + lastSteps; world.now < end; world.now++) {
-    for (const home of homes) world.flush(home);
+    for (const replica of replicas) world.flush(replica);
     world.acknowledge();
-    if (random.percent(20)) comparisons.begin(random.pick(homes), random.pick(homes));
-    comparisons.advance(100);
+    if (random.percent(20)) exchanges.begin(random.pick(replicas), random.pick(replicas));
+    exchanges.advance(100);
     for (const watcher of watchers) watcher.advance();
   }
-  for (const watcher of watchers) watcher.judge();
+  for (const watcher of watchers) watcher.check();
 }

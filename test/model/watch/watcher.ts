@@ -10,8 +10,8 @@ import { laterPlaces, placesOfOthers, stillAhead } from '../../../src/core/watch
 import type { FollowedPlace, LogPlace, ResumePoint } from '../../../src/core/watch/resume-point.ts';
 import { type FollowedPlan, FollowedPlans } from '../../../src/watch/followed-plan.ts';
 import { type FollowedShare, FollowedShares } from '../../../src/watch/followed-share.ts';
-import type { Comparisons } from './comparisons.ts';
-import { bucket, type Home, keyCount, lacks, type World } from './world.ts';
+import type { Exchanges } from './comparisons.ts';
+import { bucket, type Replica, keyCount, lacks, type World } from './world.ts';
 
 interface Followed extends FollowedPlace {
   log: number;
@@ -43,7 +43,7 @@ const allKeys = { kind: 'range', range: recordKeysOf(bucket) } as const;
 export class Watcher {
   readonly name: string;
   readonly #world: World;
-  readonly #comparisons: Comparisons;
+  readonly #exchanges: Exchanges;
   readonly #isCurrentWanted: boolean;
   readonly #plans: FollowedPlans;
   readonly #shares = new Map<NodeId, FollowedShares>();
@@ -58,13 +58,13 @@ export class Watcher {
   #mustRead = false;
   #isSynced = false;
 
-  constructor(world: World, comparisons: Comparisons, name: string, isCurrentWanted: boolean) {
+  constructor(world: World, exchanges: Exchanges, name: string, isCurrentWanted: boolean) {
     this.#world = world;
-    this.#comparisons = comparisons;
+    this.#exchanges = exchanges;
     this.name = name;
     this.#isCurrentWanted = isCurrentWanted;
-    const { layout, random, homes } = world;
-    const self = random.pick(homes).id;
+    const { layout, random, homes: replicas } = world;
+    const self = random.pick(replicas).id;
     this.#plans = new FollowedPlans({ self, layout, crc32 }, allKeys);
   }
 
@@ -77,7 +77,7 @@ export class Watcher {
   }
 
   /** In the end it has to know all that was acknowledged. */
-  judge(): void {
+  check(): void {
     if (!this.#isSynced || this.#mustRead) this.#world.fail('stuck', this.name);
     for (const [key, state] of this.#world.acknowledged.entries())
       if (lacks(this.#known[key] as number, state)) this.#fail('a change was never told', key, state);
@@ -120,7 +120,7 @@ export class Watcher {
     if (point?.places.some(({ node }) => before?.places.every((place) => place.node !== node))) world.moves++;
     this.#point = point;
     const isSettled = point?.isSynced === true;
-    const homes = plan.list.map((node, at): Followed => {
+    const replicas = plan.list.map((node, at): Followed => {
       const place = point?.places[at] ?? { node, ...world.mark(world.home(node)) };
       return {
         readTo: place.position,
@@ -135,7 +135,7 @@ export class Watcher {
     const ahead = world.bug === 'nothing-ahead' ? [] : (point?.ahead ?? []);
     this.#round = {
       plan,
-      homes,
+      homes: replicas,
       others: point?.others ?? [],
       ahead,
       isBegun: false,
@@ -143,7 +143,7 @@ export class Watcher {
     };
     world.log(
       () =>
-        `${this.name} follows ${homes.map(({ node, position }) => `${node} from ${position}`).join(', ')}`,
+        `${this.name} follows ${replicas.map(({ node, position }) => `${node} from ${position}`).join(', ')}`,
     );
   }
 
@@ -155,7 +155,7 @@ export class Watcher {
   }
 
   #follow(round: Round, followed: Followed): void {
-    const home = this.#world.home(followed.node);
+    const replica = this.#world.home(followed.node);
     const log = this.#logOf(followed);
     if (log === undefined) {
       if (round.isBegun) this.#point = this.#pointOf(round);
@@ -163,10 +163,10 @@ export class Watcher {
       return;
     }
     if (!round.isBegun) this.#begin(round);
-    const share = this.#shareOf(round, home);
+    const share = this.#shareOf(round, replica);
     if (!followed.isSettled && (this.#isCurrentWanted || this.#world.random.percent(50)))
-      this.#settle(round, followed, home, share);
-    else this.#readLog(round, followed, home, share);
+      this.#settle(round, followed, replica, share);
+    else this.#readLog(round, followed, replica, share);
   }
 
   /** The first message. */
@@ -180,7 +180,7 @@ export class Watcher {
     this.#token = this.#pointOf(round);
   }
 
-  #shareOf({ plan }: Round, { id }: Home): FollowedShare {
+  #shareOf({ plan }: Round, { id }: Replica): FollowedShare {
     let shares = this.#shares.get(id);
     if (shares === undefined) {
       shares = new FollowedShares(id, this.#world.layout);
@@ -189,20 +189,20 @@ export class Watcher {
     return shares.of(allKeys, plan.list) as FollowedShare;
   }
 
-  #settle(round: Round, followed: Followed, home: Home, share: FollowedShare): void {
+  #settle(round: Round, followed: Followed, replica: Replica, share: FollowedShare): void {
     const world = this.#world;
     followed.settlesAt ??= followed.position;
-    if (!this.#isHeldElsewhere(home, share, followed.settlesAt)) {
+    if (!this.#isHeldElsewhere(replica, share, followed.settlesAt)) {
       const others = [...share.others].map((node) => world.home(node)).filter(({ isUp }) => isUp);
-      if (others.length > 0) this.#comparisons.begin(home, world.random.pick(others), true);
+      if (others.length > 0) this.#exchanges.begin(replica, world.random.pick(others), true);
       return;
     }
     const key = followed.listed;
     if (this.#isCurrentWanted && key < keyCount) {
       followed.listed++;
       if (!share.has(world.layout.partitionOf(world.recordKeys[key] as Uint8Array))) return;
-      followed.readTo = home.log.end;
-      this.#tell(round, [key], home);
+      followed.readTo = replica.log.end;
+      this.#tell(round, [key], replica);
       return;
     }
     followed.isSettled = true;
@@ -216,19 +216,19 @@ export class Watcher {
   }
 
   /** As `SettledChanges` has it. */
-  #isHeldElsewhere({ compared }: Home, { partitions }: FollowedShare, position: number): boolean {
+  #isHeldElsewhere({ compared }: Replica, { partitions }: FollowedShare, position: number): boolean {
     if (this.#world.bug === 'begins-unsettled') return true;
     return partitions.every((partition) => {
-      const homes = this.#world.layout.placementFor(0).homes(partition);
-      const holding = homes.filter((node) => compared.holds(node, position)).length;
-      return holding >= othersNeeded(homes.length, quorumOf(homes.length));
+      const replicas = this.#world.layout.placementFor(0).homes(partition);
+      const holding = replicas.filter((node) => compared.holds(node, position)).length;
+      return holding >= othersNeeded(replicas.length, quorumOf(replicas.length));
     });
   }
 
   /** As `ChangeFeed` has it. */
-  #readLog(round: Round, followed: Followed, home: Home, share: FollowedShare): void {
+  #readLog(round: Round, followed: Followed, replica: Replica, share: FollowedShare): void {
     const { bug, recordKeys, random } = this.#world;
-    const { log, compared, queue } = home;
+    const { log, compared, queue } = replica;
     const keys = new Set<number>();
     const from = Math.max(followed.position, log.first - 1);
     const position = log.readBehind(
@@ -249,31 +249,31 @@ export class Watcher {
     this.#tell(
       round,
       [...keys].filter((key) => recordKeys[key] !== undefined),
-      home,
+      replica,
     );
   }
 
   #pointOf(round: Round): ResumePoint {
-    const { homes, plan } = round;
+    const { homes: replicas, plan } = round;
     const { bug } = this.#world;
     const said = [...plan.sharing].map(([node, places]): [NodeId, readonly number[]] => [
       node,
       places.slice(0, 1),
     ]);
-    const others = placesOfOthers(homes, bug === 'one-home-says' ? new Map(said) : plan.sharing);
+    const others = placesOfOthers(replicas, bug === 'one-home-says' ? new Map(said) : plan.sharing);
     round.others = laterPlaces(round.others, others);
     round.ahead = stillAhead(round.ahead, round.others);
     return {
-      isSynced: homes.every(({ isSettled }) => isSettled),
+      isSynced: replicas.every(({ isSettled }) => isSettled),
       plan: plan.sum,
       map: 1,
-      places: homes.map(({ node, log, position, readTo }) => ({ node, log, position, readTo })),
+      places: replicas.map(({ node, log, position, readTo }) => ({ node, log, position, readTo })),
       others: round.others,
       ahead: round.ahead,
     };
   }
 
-  #tell(round: Round, keys: readonly number[], { disk }: Home): void {
+  #tell(round: Round, keys: readonly number[], { disk }: Replica): void {
     const point = this.#pointOf(round);
     this.#token = point;
     for (const key of keys) {
@@ -284,13 +284,13 @@ export class Watcher {
       (this.#known[key] as number) |= state;
     }
     if (point.isSynced && !this.#mustRead)
-      this.#judgeUntil(Math.min(...round.homes.map(({ knownUntil }) => knownUntil)));
+      this.#checkUntil(Math.min(...round.homes.map(({ knownUntil }) => knownUntil)));
   }
 
   /** `complete_until`. */
-  #judgeUntil(until: number): void {
+  #checkUntil(until: number): void {
     for (let key = 0; key < keyCount; key++)
-      for (const { storedAt, disk } of this.#world.homesOfKey(key))
+      for (const { storedAt, disk } of this.#world.replicasOfKey(key))
         for (const [bit, at] of storedAt) {
           const state = (disk[key] as number) & (1 << bit);
           if (at < until && lacks(this.#known[key] as number, state))

@@ -6,7 +6,7 @@
 import { type NodeId, nodeId, type PartitionId, partitionId } from '../../../src/core/identity.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { ChangeLog } from '../../../src/core/watch/change-log.ts';
-import { ComparedHomes } from '../../../src/core/watch/compared-replicas.ts';
+import { ComparedReplicas } from '../../../src/core/watch/compared-replicas.ts';
 import type { LogPlace } from '../../../src/core/watch/resume-point.ts';
 import type { WatchedLayout } from '../../../src/watch/followed-share.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
@@ -31,11 +31,11 @@ interface Change {
   at: number;
 }
 
-export interface Home {
+export interface Replica {
   readonly id: NodeId;
   isUp: boolean;
   log: ChangeLog;
-  compared: ComparedHomes;
+  compared: ComparedReplicas;
   queue: Change[];
   /** By key, what it will hold. */
   readonly taken: Int32Array;
@@ -55,7 +55,7 @@ export const lacks = (state: number, wanted: number): boolean => (wanted & ~stat
 export class World {
   readonly bug: WatchBug | undefined;
   readonly random: SeededRandom;
-  readonly homes: readonly Home[];
+  readonly homes: readonly Replica[];
   readonly layout: WatchedLayout;
   readonly recordKeys: readonly Uint8Array[];
   /** By key. */
@@ -67,7 +67,7 @@ export class World {
   gaps = 0;
   moves = 0;
   /** By partition. */
-  readonly #homesOf: readonly (readonly Home[])[];
+  readonly #replicasOf: readonly (readonly Replica[])[];
   readonly #writes: Write[] = [];
   readonly #logBytes: number;
   readonly #trace: Trace | undefined;
@@ -86,16 +86,16 @@ export class World {
       id: nodeId(`n${at + 1}`),
       isUp: true,
       log: this.#newLog(),
-      compared: new ComparedHomes(),
+      compared: new ComparedReplicas(),
       queue: [],
       taken: new Int32Array(keyCount),
       disk: new Int32Array(keyCount),
       storedAt: new Map(),
       diskPercent: random.pick([1, 10, 50]),
     }));
-    const owners = Array.from({ length: partitionCount }, () => this.#someHomes());
-    const homesOf = (partition: PartitionId): readonly NodeId[] => owners[partition] as readonly NodeId[];
-    this.#homesOf = owners.map((ids) => ids.map((id) => this.home(id)));
+    const owners = Array.from({ length: partitionCount }, () => this.#someReplicas());
+    const replicasOf = (partition: PartitionId): readonly NodeId[] => owners[partition] as readonly NodeId[];
+    this.#replicasOf = owners.map((ids) => ids.map((id) => this.home(id)));
     const all = owners.map((_, at) => partitionId(at));
     this.layout = {
       version: 1,
@@ -104,8 +104,8 @@ export class World {
       ownerClassOf: () => 0,
       deletedBy: () => 0,
       placementFor: () => ({
-        homes: homesOf,
-        ownedPartitions: (node) => all.filter((partition) => homesOf(partition).includes(node)),
+        homes: replicasOf,
+        ownedPartitions: (node) => all.filter((partition) => replicasOf(partition).includes(node)),
       }),
     };
   }
@@ -119,41 +119,41 @@ export class World {
     this.violation ??= kind;
   }
 
-  home(id: NodeId): Home {
-    return this.homes[Number(id.slice(1)) - 1] as Home;
+  home(id: NodeId): Replica {
+    return this.homes[Number(id.slice(1)) - 1] as Replica;
   }
 
-  homesOfKey(key: number): readonly Home[] {
-    return this.#homesOf[key % partitionCount] as readonly Home[];
+  replicasOfKey(key: number): readonly Replica[] {
+    return this.#replicasOf[key % partitionCount] as readonly Replica[];
   }
 
   /** Queues a change and gives it its place in the log, in one piece. */
-  take(home: Home, key: number, state: number, isRepair = false): void {
-    if (!lacks(home.taken[key] as number, state)) return;
-    (home.taken[key] as number) |= state;
+  take(replica: Replica, key: number, state: number, isRepair = false): void {
+    if (!lacks(replica.taken[key] as number, state)) return;
+    (replica.taken[key] as number) |= state;
     const isLogged = !(isRepair && this.bug === 'repairs-not-logged');
     const partition = partitionId(key % partitionCount);
-    const at = isLogged ? home.log.append(partition, this.recordKeys[key] as Uint8Array) : home.log.end;
-    home.queue.push({ key, state: home.taken[key] as number, at });
-    this.log(() => `${home.id} takes ${key}:${state.toString(2)} as change ${at}`);
+    const at = isLogged ? replica.log.append(partition, this.recordKeys[key] as Uint8Array) : replica.log.end;
+    replica.queue.push({ key, state: replica.taken[key] as number, at });
+    this.log(() => `${replica.id} takes ${key}:${state.toString(2)} as change ${at}`);
   }
 
   /** One change comes to the disk. */
-  store(home: Home): void {
-    const next = home.queue.shift();
+  store(replica: Replica): void {
+    const next = replica.queue.shift();
     if (next === undefined) return;
     const { key, state } = next;
-    const added = state & ~(home.disk[key] as number);
-    for (let bit = 0; bit < writesMax; bit++) if ((added >> bit) & 1) home.storedAt.set(bit, this.now);
-    (home.disk[key] as number) |= state;
+    const added = state & ~(replica.disk[key] as number);
+    for (let bit = 0; bit < writesMax; bit++) if ((added >> bit) & 1) replica.storedAt.set(bit, this.now);
+    (replica.disk[key] as number) |= state;
   }
 
-  flush(home: Home): void {
-    while (home.queue.length > 0) this.store(home);
+  flush(replica: Replica): void {
+    while (replica.queue.length > 0) this.store(replica);
   }
 
   /** What a comparison is told of this home's log. */
-  writtenPlace({ id: node, log, queue }: Home): LogPlace | undefined {
+  writtenPlace({ id: node, log, queue }: Replica): LogPlace | undefined {
     const position = queue[0] === undefined ? log.end : queue[0].at - 1;
     if (this.bug === 'place-not-stored') return { node, log: log.name, position: log.end };
     if (position < 0 && this.bug !== 'place-before-the-log') return undefined;
@@ -161,30 +161,30 @@ export class World {
   }
 
   /** The queue is lost, and so is the log. */
-  stop(home: Home): void {
-    this.log(() => `${home.id} stops`);
-    home.isUp = false;
-    home.queue = [];
-    home.taken.set(home.disk);
+  stop(replica: Replica): void {
+    this.log(() => `${replica.id} stops`);
+    replica.isUp = false;
+    replica.queue = [];
+    replica.taken.set(replica.disk);
   }
 
-  start(home: Home): void {
-    this.log(() => `${home.id} starts`);
-    home.isUp = true;
-    this.beginLog(home);
+  start(replica: Replica): void {
+    this.log(() => `${replica.id} starts`);
+    replica.isUp = true;
+    this.beginLog(replica);
   }
 
   /** Where a watch begins: see `ChangeFeed.mark`. */
-  mark({ log }: Home): Pick<LogPlace, 'log' | 'position'> {
+  mark({ log }: Replica): Pick<LogPlace, 'log' | 'position'> {
     const isMarked = this.bug !== 'old-comparisons-count';
     return { log: log.name, position: isMarked ? log.append(partitionId(0), new Uint8Array(0)) : log.end };
   }
 
   /** A node that keeps no log begins one when it is asked to. */
-  beginLog(home: Home): void {
-    home.log = this.#newLog(this.bug === 'log-name-kept' ? home.log.name : undefined);
-    home.compared = new ComparedHomes();
-    for (const change of home.queue) change.at = 0;
+  beginLog(replica: Replica): void {
+    replica.log = this.#newLog(this.bug === 'log-name-kept' ? replica.log.name : undefined);
+    replica.compared = new ComparedReplicas();
+    for (const change of replica.queue) change.at = 0;
   }
 
   write(): void {
@@ -193,7 +193,7 @@ export class World {
     const key = random.below(keyCount);
     const bit = 1 << this.#writes.length;
     // A writer that has read supersedes what it read: its record comes with all of that.
-    const read = random.percent(50) ? (random.pick(this.homesOfKey(key)).disk[key] as number) : 0;
+    const read = random.percent(50) ? (random.pick(this.replicasOfKey(key)).disk[key] as number) : 0;
     this.#writes.push({ key, state: bit | read });
   }
 
@@ -201,37 +201,37 @@ export class World {
   deliver(): void {
     if (this.#writes.length === 0) return;
     const { key, state } = this.random.pick(this.#writes);
-    const home = this.random.pick(this.homesOfKey(key));
-    if (home.isUp) this.take(home, key, state);
+    const replica = this.random.pick(this.replicasOfKey(key));
+    if (replica.isUp) this.take(replica, key, state);
   }
 
   deliverAll(): void {
     for (const { key, state } of this.#writes)
-      for (const home of this.homesOfKey(key)) this.take(home, key, state);
+      for (const replica of this.replicasOfKey(key)) this.take(replica, key, state);
   }
 
   acknowledge(): void {
     for (const { key, state } of this.#writes) {
       if (!lacks(this.acknowledged[key] as number, state)) continue;
-      const holders = this.homesOfKey(key).filter(({ disk }) => !lacks(disk[key] as number, state));
+      const holders = this.replicasOfKey(key).filter(({ disk }) => !lacks(disk[key] as number, state));
       if (holders.length >= quorum) (this.acknowledged[key] as number) |= state;
     }
   }
 
   /** What a client reads at QUORUM. `undefined`: too few homes are up. */
   read(key: number): number | undefined {
-    const up = this.homesOfKey(key).filter(({ isUp }) => isUp);
+    const up = this.replicasOfKey(key).filter(({ isUp }) => isUp);
     const from = this.random.below(copies);
     const asked = Array.from({ length: quorum }, (_, at) => up[(from + at) % up.length]);
     if (up.length < quorum) return undefined;
-    return asked.reduce((state, home) => state | ((home as Home).disk[key] as number), 0);
+    return asked.reduce((state, replica) => state | ((replica as Replica).disk[key] as number), 0);
   }
 
   #newLog(name: number = ++this.#logs): ChangeLog {
     return new ChangeLog(name, this.#logBytes);
   }
 
-  #someHomes(): readonly NodeId[] {
+  #someReplicas(): readonly NodeId[] {
     const ids = Array.from({ length: nodeCount }, (_, at) => nodeId(`n${at + 1}`));
     while (ids.length > copies) ids.splice(this.random.below(ids.length), 1);
     return ids;

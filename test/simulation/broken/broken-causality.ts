@@ -207,8 +207,8 @@ export const brokenCausality: readonly BrokenVersion[] = [
     patches: [
       {
         file: requests,
-        was: 'compareDots(held.dot, twin) <= 0 && areTwins(held, version)',
-        becomes: 'sameDot(held.dot, twin)',
+        was: 'compareDots(held.dot, duplicate) <= 0 && areDuplicates(held, version)',
+        becomes: 'sameDot(held.dot, duplicate)',
       },
     ],
   },

@@ -28,8 +28,8 @@ export const brokenCoordination: readonly BrokenVersion[] = [
     patches: [
       {
         file: writeCore,
-        was: 'if (held >= answers) continue;',
-        becomes: 'if (this.acked >= answers - 1 && this.acked > 0) continue;',
+        was: 'if (held >= responses) continue;',
+        becomes: 'if (this.acked >= responses - 1 && this.acked > 0) continue;',
       },
     ],
   },
@@ -76,7 +76,7 @@ export const brokenCoordination: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/coordinator/forwarded-write.ts',
-        was: 'if (!didNothing.has(answer.reason)) {',
+        was: 'if (!didNothing.has(response.reason)) {',
         becomes: 'if (didNothing.size === 0) {',
       },
     ],
@@ -90,7 +90,7 @@ export const brokenCoordination: readonly BrokenVersion[] = [
         file: readCore,
         was: "if (more === undefined) return { kind: 'unmet' };",
         becomes:
-          "if (more === undefined && this.#answers.size > 0) return { kind: 'answer', record: this.#merge().record };\n      if (more === undefined) return { kind: 'unmet' };",
+          "if (more === undefined && this.#responses.size > 0) return { kind: 'answer', record: this.#merge().record };\n      if (more === undefined) return { kind: 'unmet' };",
       },
     ],
   },
@@ -101,8 +101,8 @@ export const brokenCoordination: readonly BrokenVersion[] = [
     patches: [
       {
         file: readCore,
-        was: 'if (answer.full || known.has(answer.digest) ||',
-        becomes: 'if (known.size > 0 || answer.full ||',
+        was: 'if (response.full || known.has(response.digest) ||',
+        becomes: 'if (known.size > 0 || response.full ||',
       },
     ],
   },
@@ -127,7 +127,7 @@ export const brokenCoordination: readonly BrokenVersion[] = [
         file: reads,
         was: 'const first = attempts.findIndex(',
         becomes:
-          'attempts.push({ groups: [{ nodes: homes, answers: 1 }], blockingRepair: false });\n    levels.push(strength);\n    const first = attempts.findIndex(',
+          'attempts.push({ groups: [{ nodes: replicas, responses: 1 }], blockingRepair: false });\n    levels.push(strength);\n    const first = attempts.findIndex(',
       },
     ],
   },

@@ -52,8 +52,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
       },
       {
         file: records,
-        was: 'return { outcome: answer, stored: both(promises.storing(key), stored) };',
-        becomes: 'return { outcome: answer, stored: undefined };',
+        was: 'return { outcome: response, stored: both(promises.storing(key), stored) };',
+        becomes: 'return { outcome: response, stored: undefined };',
       },
     ],
   },
@@ -126,7 +126,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: records,
-        was: "return { kind: 'damaged', damage: this.#damageOf(nameOf(recordKey)) };",
+        was: "return { kind: 'damaged', damage: this.#corruptionOf(nameOf(recordKey)) };",
         becomes: "return { kind: 'absent' };",
       },
     ],
@@ -135,7 +135,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'lost-disk-votes',
     bug: 'a node with an empty disk votes at once, as if it had promised and acknowledged nothing',
     repeats: 'members of a consensus group that come back with an empty directory',
-    patches: [{ file: voters, was: 'if (known.next === store && isLevel(store))', becomes: 'if (isUsable)' }],
+    patches: [{ file: voters, was: 'if (known.next === store && isInSync(store))', becomes: 'if (isUsable)' }],
   },
   {
     name: 'applied-requests-forgotten',

@@ -19,7 +19,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
         file: map,
         was: "if (step === 'copy') return { ...settled, learners: added };",
         becomes:
-          "if (step === 'copy') return { homes: other, groups: [other], makers: other, learners: nobody };",
+          "if (step === 'copy') return { homes: other, groups: [other], coordinatingReplicas: other, learners: nobody };",
       },
     ],
   },
@@ -28,14 +28,14 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     bug: 'while both sets of owners decide, reads and writes ask the present one only',
     repeats,
     profile: 'churn',
-    patches: [{ file: map, was: 'groups: [present, other], makers', becomes: 'groups: [present], makers' }],
+    patches: [{ file: map, was: 'groups: [present, other], coordinatingReplicas', becomes: 'groups: [present], coordinatingReplicas' }],
   },
   {
     name: 'both-asks-next-only',
     bug: 'while both sets of owners decide, reads and writes ask the next one only',
     repeats,
     profile: 'churn',
-    patches: [{ file: map, was: 'groups: [present, other], makers', becomes: 'groups: [other], makers' }],
+    patches: [{ file: map, was: 'groups: [present, other], coordinatingReplicas', becomes: 'groups: [other], coordinatingReplicas' }],
   },
   {
     name: 'change-waits-for-nobody',
@@ -59,7 +59,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
       {
         file: part,
         was: 'const end = await compare(peer, replication, isStopped);',
-        becomes: "const end: ComparisonEnd = { kind: 'equal' };",
+        becomes: "const end: ExchangeEnd = { kind: 'equal' };",
       },
     ],
   },
@@ -120,7 +120,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/coordinator/replicated-write.ts',
-        was: 'const sync = syncedOnly || (this.#sync && !homes.includes(self));',
+        was: 'const sync = syncedOnly || (this.#sync && !replicas.includes(self));',
         becomes: 'const sync = syncedOnly;',
       },
     ],

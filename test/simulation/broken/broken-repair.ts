@@ -28,9 +28,9 @@ export const brokenRepair: readonly BrokenVersion[] = [
     patches: [
       {
         file: trees,
-        was: "const element = elementHash(token, before === 'damaged' ? damagedDigest : hash64(before));",
+        was: "const element = elementHash(token, before === 'damaged' ? corruptDigest : hash64(before));",
         becomes:
-          "if (after !== undefined) return;\n      const element = elementHash(token, before === 'damaged' ? damagedDigest : hash64(before));",
+          "if (after !== undefined) return;\n      const element = elementHash(token, before === 'damaged' ? corruptDigest : hash64(before));",
       },
     ],
   },
@@ -58,9 +58,9 @@ export const brokenRepair: readonly BrokenVersion[] = [
       },
       {
         file: 'src/replica/placed-records.ts',
-        was: 'records.queueMerge(call.key, call.record, { sync, restoreDamaged, placedBy })',
+        was: 'records.queueMerge(call.key, call.record, { sync, restoreCorrupt, placedBy })',
         becomes:
-          'records.queueMerge(call.key, call.record, { sync, restoreDamaged, placedBy, overwrites: call.origin === Origin.ORIGIN_ANTI_ENTROPY })',
+          'records.queueMerge(call.key, call.record, { sync, restoreCorrupt, placedBy, overwrites: call.origin === Origin.ORIGIN_ANTI_ENTROPY })',
       },
       {
         file: 'src/replica/replica.ts',
@@ -91,7 +91,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
         file: suspicion,
         was: 'if (probe === undefined) return this.#startProbe(nowMs, context);',
         becomes:
-          'if (probe === undefined) {\n      this.#startProbe(nowMs, context);\n      return this.#fail(nowMs, patience);\n    }',
+          'if (probe === undefined) {\n      this.#startProbe(nowMs, context);\n      return this.#fail(nowMs, retryBudget);\n    }',
       },
     ],
   },
@@ -107,8 +107,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
       },
       {
         file: 'src/repair/anti-entropy/key-repair.ts',
-        was: 'await records.merge(recordKey, theirs.record, { sync: true, restoreDamaged: false });',
-        becomes: 'await records.merge(recordKey, theirs.record, { sync: true, restoreDamaged: true });',
+        was: 'await records.merge(recordKey, theirs.record, { sync: true, restoreCorrupt: false });',
+        becomes: 'await records.merge(recordKey, theirs.record, { sync: true, restoreCorrupt: true });',
       },
     ],
   },
@@ -170,8 +170,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/node/wiring/wire-peers.ts',
-        was: 'const reason = judged.log.greeted(nodeId(peer.nodeId), peer);',
-        becomes: 'const reason = void judged.log.greeted(nodeId(peer.nodeId), peer);',
+        was: 'const reason = checked.log.greeted(nodeId(peer.nodeId), peer);',
+        becomes: 'const reason = void checked.log.greeted(nodeId(peer.nodeId), peer);',
       },
     ],
   },
@@ -212,9 +212,9 @@ export const brokenRepair: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/repair/hints/hint-replay.ts',
-        was: 'const homes = this.#deps.homesOf(hint.recordKey);',
+        was: 'const replicas = this.#deps.replicasOf(hint.recordKey);',
         becomes:
-          'if (hint.counted && !hint.madeHere) continue;\n        const homes = this.#deps.homesOf(hint.recordKey);',
+          'if (hint.counted && !hint.madeHere) continue;\n        const replicas = this.#deps.replicasOf(hint.recordKey);',
       },
     ],
   },

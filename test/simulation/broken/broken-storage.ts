@@ -135,7 +135,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
     name: 'damaged-read-as-absent',
     bug: 'a record that fails its checksum reads as if there were none',
     repeats: 'silent corruption, served and replicated; riak_kv#679: "an error is not notfound"',
-    patches: [{ file: records, was: 'return damaged;', becomes: 'return absent;' }],
+    patches: [{ file: records, was: 'return corrupt;', becomes: 'return absent;' }],
   },
   {
     name: 'checksum-not-checked',
@@ -161,12 +161,12 @@ export const brokenStorage: readonly BrokenVersion[] = [
     patches: [
       {
         file: replica,
-        was: "if (current.kind === 'damaged' && !options.restoreDamaged)",
+        was: "if (current.kind === 'damaged' && !options.restoreCorrupt)",
         becomes: 'if (!current)',
       },
       {
         file: replica,
-        was: "if (current.kind === 'damaged' && !options.forgetDamaged)",
+        was: "if (current.kind === 'damaged' && !options.forgetCorrupt)",
         becomes: 'if (!current)',
       },
     ],

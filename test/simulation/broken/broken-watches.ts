@@ -31,8 +31,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/watch/followed-share.ts',
-        was: 'return list.find((node) => homes.includes(node)) === this.#self;',
-        becomes: 'return homes.includes(this.#self) && list.length > 0;',
+        was: 'return list.find((node) => replicas.includes(node)) === this.#self;',
+        becomes: 'return replicas.includes(this.#self) && list.length > 0;',
       },
     ],
   },

@@ -179,7 +179,7 @@ function inPlaceOf(value: Callable, label: string): PropertyDescriptor {
  * (`hrtime.bigint`). Whoever keeps it longer, as modules of Node do that were loaded meanwhile, can use it afterwards.
  */
 function forbid<F extends Callable>(value: F, label: string): F {
-  const refuse = (): void => {
+  const reject = (): void => {
     if (!isStanding) return;
     throw new Error(
       `${label}() was called inside a simulation: take time, chance, disk and network from Env`,
@@ -187,11 +187,11 @@ function forbid<F extends Callable>(value: F, label: string): F {
   };
   return new Proxy(value, {
     apply: (target, self, args) => {
-      refuse();
+      reject();
       return Reflect.apply(target, self, args) as unknown;
     },
     construct: (target, args, newTarget) => {
-      refuse();
+      reject();
       return Reflect.construct(target, args, newTarget) as object;
     },
     get: (target, name) => {
@@ -204,17 +204,17 @@ function forbid<F extends Callable>(value: F, label: string): F {
 
 /** A Date that turns numbers into dates and back, and does not know what time it is. */
 function timelessDate(RealDate: DateConstructor): DateConstructor {
-  const refuse = (): void => {
+  const reject = (): void => {
     if (!isStanding) return;
     throw new Error('the time was read from Date inside a simulation: take it from Env.clock');
   };
   return new Proxy(RealDate, {
     construct: (target, args: unknown[], newTarget) => {
-      if (args.length === 0) refuse();
+      if (args.length === 0) reject();
       return Reflect.construct(target, args, newTarget) as object;
     },
     apply: (target) => {
-      refuse();
+      reject();
       return target();
     },
     get: (target, name) => (name === 'now' ? forbid(target.now, 'Date.now') : Reflect.get(target, name)),

@@ -31,7 +31,7 @@ test('the wall clock jumps and stands still, the monotonic clock does neither', 
   await machine.until(1_000_000);
   clock.jump(-5_000_000);
   expect(clock.wallMicros()).toBe(epochMicros - 4_000_000);
-  clock.standStill();
+  clock.stall();
   await machine.until(3_000_000);
   expect(clock.wallMicros()).toBe(epochMicros - 4_000_000);
   clock.goOn();

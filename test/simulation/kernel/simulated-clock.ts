@@ -60,7 +60,7 @@ export class SimulatedClock implements Clock {
   }
 
   /** The wall clock stands still until `goOn`, and is behind from then on until a time server sets it right: at `repair`. */
-  standStill(): void {
+  stall(): void {
     this.#stoppedAtMicros ??= this.#runningWallMicros();
   }
 

@@ -101,7 +101,7 @@ class ReconfigurationDraw {
     if (random.percent(60)) {
       const atMs = lostMs + random.between(200, 5_000);
       if (second !== undefined)
-        acts.push({ kind: 'add', node: second, atMs: random.between(500, 4_000), patienceMs: 3_000 });
+        acts.push({ kind: 'add', node: second, atMs: random.between(500, 4_000), timeoutMs: 3_000 });
       acts.push({ kind: 'replace', node: victim, by: spare, lost: true, atMs });
       return this.#drawn(nodes, joining, [acts], [...faults, { atMs: lostMs, kind: 'loss', node: victim }]);
     }
@@ -135,8 +135,8 @@ class ReconfigurationDraw {
     // One bucket always has three copies, so there are always as many members.
     const buckets = random.pick([['default'], ['default', 'lww'], ['default', 'short-lived']]);
     const changes = this.#times(random.between(2, 6)).map((atMs): OperatorAct => {
-      const patienceMs = random.between(500, random.pick([6_000, 15_000]));
-      return { kind: 'copies', atMs, patienceMs, bucket: random.pick(buckets), copies: random.between(1, 5) };
+      const timeoutMs = random.between(500, random.pick([6_000, 15_000]));
+      return { kind: 'copies', atMs, timeoutMs, bucket: random.pick(buckets), copies: random.between(1, 5) };
     });
     const back = buckets.map(
       (bucket): OperatorAct => ({ kind: 'copies', atMs: this.#spanMs, bucket, copies: 3 }),
@@ -149,7 +149,7 @@ class ReconfigurationDraw {
     const random = this.#random;
     return this.#times(random.between(4, 12)).map((atMs): OperatorAct => {
       const node = random.pick(nodes);
-      const when = { atMs, patienceMs: random.between(500, random.pick([2_000, 6_000, 15_000])) };
+      const when = { atMs, timeoutMs: random.between(500, random.pick([2_000, 6_000, 15_000])) };
       const kind = random.pick(['add', 'add', 'remove', 'remove', 'replace', 'weight'] as const);
       if (kind === 'weight') return { ...when, kind, node, weight: random.pick([0.5, 1, 2, 4]) };
       if (kind !== 'replace') return { ...when, kind, node };
@@ -160,7 +160,7 @@ class ReconfigurationDraw {
   #interference(): readonly OperatorAct[] {
     const random = this.#random;
     return this.#times(random.between(3, 10)).map((atMs, index): OperatorAct => {
-      const when = { atMs, patienceMs: random.between(500, 4_000) };
+      const when = { atMs, timeoutMs: random.between(500, 4_000) };
       return random.percent(75)
         ? { ...when, kind: 'abort' }
         : { ...when, kind: 'create-bucket', name: `b${index}` };

@@ -76,8 +76,8 @@ export function withAllClients(random: SeededRandom, plan: SeedPlan): SeedPlan {
   if (isIn()) full = { ...fewerKeys(withWatchers(random, full)), watchers: random.between(1, 2) };
   if (isIn()) full = withUpdaters(random, full, random.between(1, 2));
   if (isIn()) full = { ...full, clients: [...drawLinearizers(random, full).slice(0, 3), ...full.clients] };
-  const comparisonMs = random.pick([400, 1_000]);
-  return { ...hurried(full), profile: 'everything', repair: { ...full.repair, comparisonMs } };
+  const exchangeMs = random.pick([400, 1_000]);
+  return { ...hurried(full), profile: 'everything', repair: { ...full.repair, comparisonMs: exchangeMs } };
 }
 
 /** Reading all keys through all nodes in the end would take half the time of a seed. */

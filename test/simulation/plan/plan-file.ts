@@ -99,7 +99,7 @@ const planProfile = z.enum([
 ]);
 
 const act = <Kind extends string, Shape extends z.ZodRawShape>(kind: Kind, shape: Shape) =>
-  z.strictObject({ kind: z.literal(kind), atMs: count, patienceMs: count.optional(), ...shape });
+  z.strictObject({ kind: z.literal(kind), atMs: count, timeoutMs: count.optional(), ...shape });
 
 const acts = z.discriminatedUnion('kind', [
   act('add', { node: name }),

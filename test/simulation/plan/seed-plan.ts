@@ -58,7 +58,7 @@ export interface OperatorPlan {
 export type OperatorAct = {
   readonly atMs: number;
   /** Goes on to the next act after this, whatever has come of the change. Absent: when the change has ended. */
-  readonly patienceMs?: number | undefined;
+  readonly timeoutMs?: number | undefined;
 } & (
   | { readonly kind: 'add'; readonly node: string }
   | { readonly kind: 'remove'; readonly node: string }

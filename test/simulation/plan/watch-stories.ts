@@ -47,7 +47,7 @@ export function withWatchStory(random: SeededRandom, plan: SeedPlan, story: Stor
   // Of three nodes each is a home of all keys, and follows itself. With five it also follows others, which takes time.
   const nodes = plan.nodes.slice(0, story === 'far-behind' ? 5 : 3);
   const { trial: _, ...rest } = plan;
-  const { comparisonMs, rarePaths } = settings[story];
+  const { comparisonMs: exchangeMs, rarePaths } = settings[story];
   const latencyMin = random.pick([300, 1_000]);
   return {
     ...rest,
@@ -59,7 +59,7 @@ export function withWatchStory(random: SeededRandom, plan: SeedPlan, story: Stor
     clients: drawWriters(random, settings[story]),
     faults: numbered(drawFaults(random, nodes, story)),
     rarePaths,
-    repair: { comparisonMs },
+    repair: { comparisonMs: exchangeMs },
     ...(story === 'begun-apart'
       ? {
           lateWatchersMs: apartMs.flatMap((atMs) =>

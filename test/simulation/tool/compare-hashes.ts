@@ -14,7 +14,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { runCommand } from '../../../tools/command.ts';
-import { comparisonText, type HashRun } from './hash-comparison.ts';
+import { exchangeText, type HashRun } from './hash-comparison.ts';
 
 const installMs = 180_000;
 /** For one seed, on a machine that is busy. */
@@ -66,7 +66,7 @@ async function main(): Promise<number> {
     }
     const paths = [process.execPath, 'path' in other ? other.path : process.execPath];
     const [mine, theirs] = await Promise.all(paths.map((path) => hashesOn(path, first, seeds)));
-    const { text, exitCode } = comparisonText(mine as HashRun, theirs as HashRun, { first, seeds });
+    const { text, exitCode } = exchangeText(mine as HashRun, theirs as HashRun, { first, seeds });
     console.log(text);
     return exitCode;
   } finally {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { comparisonText, type HashRun } from './hash-comparison.ts';
+import { exchangeText, type HashRun } from './hash-comparison.ts';
 
 const [a, b, c] = ['00000000000000aa', '00000000000000bb', '00000000000000cc'];
 
@@ -10,7 +10,7 @@ function run(version: string, ...lines: readonly string[]): HashRun {
 const first = 7;
 
 test('equal hashes are told with both versions', () => {
-  const result = comparisonText(run('v24.1.0', `7 ${a}`, `8 ${b}`), run('v22.1.0', `7 ${a}`, `8 ${b}`), {
+  const result = exchangeText(run('v24.1.0', `7 ${a}`, `8 ${b}`), run('v22.1.0', `7 ${a}`, `8 ${b}`), {
     first,
     seeds: 2,
   });
@@ -18,7 +18,7 @@ test('equal hashes are told with both versions', () => {
 });
 
 test('seeds that differ are named, and no others', () => {
-  const { text, exitCode } = comparisonText(
+  const { text, exitCode } = exchangeText(
     run('v24.1.0', `7 ${a}`, `8 ${b}`),
     run('v22.1.0', `7 ${a}`, `8 ${c}`),
     { first, seeds: 2 },
@@ -31,7 +31,7 @@ test.each([
   ['the first', [] as const, [`7 ${a}`] as const, 'v24.1.0'],
   ['the second', [`7 ${a}`] as const, ['Segmentation fault'] as const, 'v22.1.0'],
 ])('a process that did not run is no agreement: %s', (_, ones, others, version) => {
-  const { text, exitCode } = comparisonText(run('v24.1.0', ...ones), run('v22.1.0', ...others), {
+  const { text, exitCode } = exchangeText(run('v24.1.0', ...ones), run('v22.1.0', ...others), {
     first,
     seeds: 1,
   });
@@ -40,6 +40,6 @@ test.each([
 });
 
 test('a seed that killed its process on one of them differs', () => {
-  const { exitCode } = comparisonText(run('v24.1.0', `7 ${a}`), run('v22.1.0', '7 -'), { first, seeds: 1 });
+  const { exitCode } = exchangeText(run('v24.1.0', `7 ${a}`), run('v22.1.0', '7 -'), { first, seeds: 1 });
   expect(exitCode).toBe(1);
 });

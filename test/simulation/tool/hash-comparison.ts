@@ -11,7 +11,7 @@ export interface HashRun {
 }
 
 /** For a person, with the exit code: 0 equal, 1 different, 2 nothing to compare. */
-export function comparisonText(
+export function exchangeText(
   one: HashRun,
   other: HashRun,
   { first, seeds }: { readonly first: number; readonly seeds: number },

@@ -27,7 +27,7 @@ test('messages are paired by number and way: a call and its answer have one numb
 });
 
 test('lanes, arrows, crosses, boxes of attempts and the violation are drawn', () => {
-  for (const lane of ['c1', ...failedPlan.nodes]) expect(page).toContain(`>${lane}</text>`);
+  for (const worker of ['c1', ...failedPlan.nodes]) expect(page).toContain(`>${worker}</text>`);
   expect(page.match(/<g class="message/g)).toHaveLength(4);
   expect(page.match(/<path class="cross"/g)).toHaveLength(1);
   expect(page.match(/<g class="attempt proof">/g)).toHaveLength(2);

@@ -18,7 +18,7 @@ export interface ChartWindow {
   readonly toMs: number;
 }
 
-const laneWidth = 118;
+const workerWidth = 118;
 const leftMargin = 96;
 const topMargin = 64;
 const gapHeight = 34;
@@ -81,7 +81,7 @@ class Chart {
   readonly #result: SeedResult;
   readonly #entries: readonly TraceEntry[];
   readonly #windows: readonly ChartWindow[];
-  readonly #lanes: readonly string[];
+  readonly #workers: readonly string[];
   readonly #tops: readonly number[];
   readonly #pixelsPerMs: number;
   readonly #height: number;
@@ -105,7 +105,7 @@ class Chart {
     const clients = plan.clients.map(({ name }) => name).filter((name) => seen.has(name));
     const known = new Set(['', ...clients, ...plan.nodes]);
     const others = [...seen].filter((name) => !known.has(name));
-    this.#lanes = [...clients, ...others, ...plan.nodes];
+    this.#workers = [...clients, ...others, ...plan.nodes];
     const totalMs = windows.reduce((sum, { fromMs, toMs }) => sum + toMs - fromMs, 0);
     const wanted = Math.min(16_000, Math.max(700, this.#entries.length * 5));
     this.#pixelsPerMs = wanted / Math.max(1, totalMs);
@@ -123,7 +123,7 @@ class Chart {
     const { seed, violations, hash, crash } = this.#result;
     const body = [
       this.#frame(),
-      this.#laneLines(),
+      this.#workerLines(),
       this.#faults(),
       this.#attempts(),
       this.#arrows(),
@@ -160,7 +160,7 @@ ${crash === undefined ? '' : `<pre class="bad">${escaped(crash)}</pre>`}
 
   #svg(body: string): string {
     const room = body.includes('class="fault"') ? faultsWidth : 0;
-    const width = leftMargin + this.#lanes.length * laneWidth + room;
+    const width = leftMargin + this.#workers.length * workerWidth + room;
     return `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${px(this.#height)}" font-size="11">
 <defs><marker id="head" markerWidth="7" markerHeight="7" refX="6" refY="3" orient="auto"><path d="M0 0L6 3L0 6z"/></marker></defs>
 ${body}
@@ -169,7 +169,7 @@ ${body}
 
   /** Time on the left, and what is left out between the windows. */
   #frame(): string {
-    const width = leftMargin + this.#lanes.length * laneWidth;
+    const width = leftMargin + this.#workers.length * workerWidth;
     return this.#windows
       .map(({ fromMs, toMs }, index) => {
         const stepMs = niceStep(60 / this.#pixelsPerMs);
@@ -192,15 +192,15 @@ ${body}
       .join('\n');
   }
 
-  #laneLines(): string {
-    return this.#lanes
-      .map((lane) => {
-        const x = this.#x(lane);
-        const kind = this.#plan.nodes.includes(lane) ? 'node' : 'client';
-        const profile = this.#plan.clients.find(({ name }) => name === lane)?.profile;
+  #workerLines(): string {
+    return this.#workers
+      .map((worker) => {
+        const x = this.#x(worker);
+        const kind = this.#plan.nodes.includes(worker) ? 'node' : 'client';
+        const profile = this.#plan.clients.find(({ name }) => name === worker)?.profile;
         return (
           `<line class="lane ${kind}" x1="${x}" x2="${x}" y1="${topMargin - 14}" y2="${px(this.#height)}"/>` +
-          `<text class="lane" x="${x}" y="${topMargin - 34}">${escaped(lane)}</text>` +
+          `<text class="lane" x="${x}" y="${topMargin - 34}">${escaped(worker)}</text>` +
           (profile === undefined ? '' : `<text class="sub" x="${x}" y="${topMargin - 21}">${profile}</text>`)
         );
       })
@@ -210,7 +210,7 @@ ${body}
   /** Bars beside the lanes and over the lanes of the nodes, for as long as each lasts. */
   #faults(): string {
     const ends: number[] = [];
-    const left = leftMargin + this.#lanes.length * laneWidth;
+    const left = leftMargin + this.#workers.length * workerWidth;
     const bars: string[] = [];
     for (const fault of this.#plan.faults) {
       const atMs = this.#faultTimes.get(fault.id);
@@ -228,7 +228,7 @@ ${body}
       const title = `<title>fault ${fault.id}: ${escaped(faultText(fault))}\n${clock(atMs)} to ${clock(endMs)} ms</title>`;
       const [y, height] = [px(top), px(bottom - top)];
       for (const node of 'node' in fault ? [fault.node] : []) {
-        if (this.#lanes.includes(node))
+        if (this.#workers.includes(node))
           bars.push(
             `<rect class="fault on-lane" x="${this.#x(node) - 9}" width="18" y="${y}" height="${height}">${title}</rect>`,
           );
@@ -253,7 +253,7 @@ ${body}
       const { id, client, invokedMs, returnedMs, bucket, key } = attempt;
       const endMs = returnedMs === Number.POSITIVE_INFINITY ? invokedMs + openMs : returnedMs;
       const window = this.#windows.find(({ fromMs, toMs }) => invokedMs <= toMs && endMs >= fromMs);
-      if (window === undefined || !this.#lanes.includes(client)) continue;
+      if (window === undefined || !this.#workers.includes(client)) continue;
       const isProof = this.#proof.has(id);
       const top = this.#y(Math.max(invokedMs, window.fromMs));
       const bottom = Math.max(top + boxHeightMin, this.#y(Math.min(endMs, window.toMs)));
@@ -285,7 +285,7 @@ ${body}
 
   #arrow({ sent, arrived, lost }: Arrow): string {
     const { at, peer = '', attempt, kind, text } = sent;
-    if (!this.#lanes.includes(at) || !this.#lanes.includes(peer)) return '';
+    if (!this.#workers.includes(at) || !this.#workers.includes(peer)) return '';
     const [x1, y1] = [this.#x(at), this.#y(sent.atMicros / 1000)];
     const reach = arrived === undefined ? 0.5 : 1;
     const x2 = x1 + (this.#x(peer) - x1) * reach;
@@ -314,7 +314,7 @@ ${body}
   #marks(): string {
     return this.#entries
       .filter(
-        ({ kind, direction, at }) => direction === undefined && kind !== 'client' && this.#lanes.includes(at),
+        ({ kind, direction, at }) => direction === undefined && kind !== 'client' && this.#workers.includes(at),
       )
       .map(({ kind, at, atMicros, sinceMicros, text, peer }) => {
         const [x, y] = [this.#x(at), this.#y(atMicros / 1000)];
@@ -334,7 +334,7 @@ ${body}
   }
 
   #violations(): string {
-    const right = leftMargin + this.#lanes.length * laneWidth;
+    const right = leftMargin + this.#workers.length * workerWidth;
     return this.#result.violations
       .filter(({ atMs }) => this.#isShown(atMs))
       .slice(0, 20)
@@ -354,8 +354,8 @@ ${body}
     return this.#windows.some(({ fromMs, toMs }) => ms >= fromMs && ms <= toMs);
   }
 
-  #x(lane: string): number {
-    return leftMargin + (this.#lanes.indexOf(lane) + 0.5) * laneWidth;
+  #x(worker: string): number {
+    return leftMargin + (this.#workers.indexOf(worker) + 0.5) * workerWidth;
   }
 
   #y(ms: number): number {
@@ -422,13 +422,13 @@ function attemptTitle(attempt: Attempt): string {
       ? `${attempt.action} ${attempt.value ?? ''} ${attempt.causality} ${attempt.durability}`
       : 'read';
   const end = returnedMs === Number.POSITIVE_INFINITY ? 'never' : clock(returnedMs);
-  const answer =
+  const response =
     attempt.kind === 'read' && attempt.outcome.kind === 'done'
       ? attempt.outcome.versions.map(({ value }) => value ?? 'deletion').join(', ')
       : 'message' in outcome
         ? outcome.message
         : '';
-  return `attempt ${id}: ${client} to ${node}, ${bucket}/${key}\n${what} ${level}\n${clock(invokedMs)} to ${end} ms\n${outcome.kind} ${answer}`;
+  return `attempt ${id}: ${client} to ${node}, ${bucket}/${key}\n${what} ${level}\n${clock(invokedMs)} to ${end} ms\n${outcome.kind} ${response}`;
 }
 
 function lengthMs(fault: FaultPlan): number {

@@ -11,7 +11,7 @@ import type { MemoryLoss, WriteAttempt } from '../../checkers/history.ts';
 import { AcknowledgementObserver } from './acknowledgement-observer.ts';
 import { DiskState } from './disk-state.ts';
 
-const homes = ['n1', 'n2', 'n3'];
+const replicas = ['n1', 'n2', 'n3'];
 const recordKey = recordKeyOf('b', Buffer.from('k'));
 const engineKey = Buffer.concat([Uint8Array.of(1, 0, 0), recordKey]);
 /** What is written has the dot a2, and begins at 10. */
@@ -19,7 +19,7 @@ const nowMs = 100;
 
 class Disks {
   readonly losses: MemoryLoss[] = [];
-  readonly #states = new Map([...homes, 'n4'].map((node) => [node, new DiskState()]));
+  readonly #states = new Map([...replicas, 'n4'].map((node) => [node, new DiskState()]));
   readonly #observer = new AcknowledgementObserver({
     disks: new Map(
       [...this.#states].map(([node, state]) => [
@@ -30,8 +30,8 @@ class Disks {
         },
       ]),
     ),
-    placeOf: () => ({ homes, engineKey, recordKey }),
-    groupsOf: (_key, mapNumber) => (mapNumber === 7 ? [homes, ['n2', 'n3', 'n4']] : undefined),
+    placeOf: () => ({ homes: replicas, engineKey, recordKey }),
+    groupsOf: (_key, mapNumber) => (mapNumber === 7 ? [replicas, ['n2', 'n3', 'n4']] : undefined),
     memoryLosses: this.losses,
     mayBeCollected: () => false,
     nowMs: () => nowMs,
@@ -59,8 +59,8 @@ class Disks {
     return this;
   }
 
-  hints(node: string, home: string, options: { readonly synced: boolean } = { synced: true }): this {
-    const key = Buffer.concat([Uint8Array.of(2, home.length), Buffer.from(home), recordKey]);
+  hints(node: string, replica: string, options: { readonly synced: boolean } = { synced: true }): this {
+    const key = Buffer.concat([Uint8Array.of(2, replica.length), Buffer.from(replica), recordKey]);
     return this.holds(node, 2, { ...options, key });
   }
 
@@ -202,8 +202,8 @@ test('a touch that found nothing claims nothing', () => {
   const outcome = done(undefined, seen(''), { acked: 3, synced: 3 });
   const observer = new AcknowledgementObserver({
     disks: new Map(),
-    placeOf: () => ({ homes, engineKey, recordKey }),
-    groupsOf: (_key, mapNumber) => (mapNumber === 7 ? [homes, ['n2', 'n3', 'n4']] : undefined),
+    placeOf: () => ({ homes: replicas, engineKey, recordKey }),
+    groupsOf: (_key, mapNumber) => (mapNumber === 7 ? [replicas, ['n2', 'n3', 'n4']] : undefined),
     memoryLosses: [],
     mayBeCollected: () => false,
     nowMs: () => nowMs,

@@ -22,7 +22,7 @@ import type { VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeHint } from '../../../src/storage/stores/hint-format.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import { attemptText } from '../../checkers/attempt-text.ts';
-import { answersOf, copiesLeft, copiesOf, lossesOfHomes } from '../../checkers/copies-left.ts';
+import { responsesOf, copiesLeft, copiesOf, lossesOfReplicas } from '../../checkers/copies-left.ts';
 import type { MemoryLoss, Violation, WriteAttempt } from '../../checkers/history.ts';
 import { allWrites } from '../../checkers/history.ts';
 import type { DoneWrite } from '../../checkers/known-versions.ts';
@@ -38,9 +38,9 @@ export interface ObservedDisk {
 /** Where a key's records are. */
 export interface KeyPlace {
   readonly homes: readonly string[];
-  /** See `KeyHistory.formerHomes`. What they have handed over is on one of the homes. */
-  readonly formerHomes?: readonly string[] | undefined;
-  readonly homesLeast?: number | undefined;
+  /** See `KeyHistory.formerReplicas`. What they have handed over is on one of the homes. */
+  readonly formerReplicas?: readonly string[] | undefined;
+  readonly replicasLeast?: number | undefined;
   readonly engineKey: Uint8Array;
   readonly recordKey: Uint8Array;
 }
@@ -84,12 +84,12 @@ export class AcknowledgementObserver {
     const ofFsynced = losses.filter((loss) => loss.lost !== 'unsynced');
     const lostFsynced = new Set(ofFsynced.map(({ node }) => node)).size;
 
-    const holding = owners.filter((node) => this.#home(node, place, write, 'entryNow') === 'holds');
+    const holding = owners.filter((node) => this.#replica(node, place, write, 'entryNow') === 'holds');
     if (holding.length < acked - lost) {
       this.#violate('acknowledgement-claims', write, `${acked} acknowledged`, 'hold it', holding, lost);
     }
     this.#checkGroups(write, place, losses);
-    const isDurable = (node: string): boolean => this.#home(node, place, write, 'durableNow') === 'holds';
+    const isDurable = (node: string): boolean => this.#replica(node, place, write, 'durableNow') === 'holds';
     const durable = synced + hinted === 0 ? [] : owners.filter(isDurable);
     if (durable.length < synced - lostFsynced) {
       this.#violate(
@@ -102,8 +102,8 @@ export class AcknowledgementObserver {
       );
     }
     if (hinted === 0 || this.#lostItsDisk(coordinator, write.invokedMs)) return;
-    const reached = owners.filter((home) => durable.includes(home) || this.#isHinted(home, place, write));
-    const excused = lostFsynced + this.#standInsLost(place, write.invokedMs);
+    const reached = owners.filter((replica) => durable.includes(replica) || this.#isHinted(replica, place, write));
+    const excused = lostFsynced + this.#fallbacksLost(place, write.invokedMs);
     if (reached.length < hinted - excused) {
       this.#violate(
         'acknowledgement-claims',
@@ -125,9 +125,9 @@ export class AcknowledgementObserver {
     if (write.action === 'touch' && replayed) return;
     const groups = this.#deps.groupsOf(place.recordKey, mapNumber) ?? [];
     const expect = (group: readonly string[], needed: number, view: keyof ObservedDisk): void => {
-      const holding = group.filter((node) => this.#home(node, place, write, view) === 'holds');
+      const holding = group.filter((node) => this.#replica(node, place, write, view) === 'holds');
       const counted = losses.filter(({ lost }) => view === 'entryNow' || lost !== 'unsynced');
-      const excused = group.filter((home) => counted.some(({ node }) => node === home)).length;
+      const excused = group.filter((replica) => counted.some(({ node }) => node === replica)).length;
       if (holding.length >= needed - excused) return;
       const [did, what] =
         view === 'entryNow' ? ['acknowledged', 'hold it'] : ['had fsynced', 'would keep it'];
@@ -137,7 +137,7 @@ export class AcknowledgementObserver {
     for (const group of groups)
       expect(
         group,
-        Math.min(answersOf(level, group.length), group.length) - hinted,
+        Math.min(responsesOf(level, group.length), group.length) - hinted,
         durability === 'sync-quorum' ? 'durableNow' : 'entryNow',
       );
     if (durability === 'sync-one' && groups.length > 0)
@@ -154,7 +154,7 @@ export class AcknowledgementObserver {
       const losses = this.#lossesOf(write, place);
       const left = copiesLeft(losses, place.homes.length, { acked, synced }, write.invokedMs, nowMs);
       const holding = ownersOf(place).filter(
-        (node) => this.#home(node, place, write, 'entryNow') !== 'lacks',
+        (node) => this.#replica(node, place, write, 'entryNow') !== 'lacks',
       );
       if (holding.length >= left) continue;
       const claim = `${acked} acknowledged (${synced} fsynced), of which ${left} must be left`;
@@ -184,7 +184,7 @@ export class AcknowledgementObserver {
       if (left === 0) continue;
       const lacking = owners.filter(
         (node) =>
-          this.#home(node, place, write, 'entryNow') === 'lacks' && !this.#lostItsDisk(node, togetherMs),
+          this.#replica(node, place, write, 'entryNow') === 'lacks' && !this.#lostItsDisk(node, togetherMs),
       );
       if (lacking.length === 0) continue;
       const { bucket, key, id, outcome } = write;
@@ -200,14 +200,14 @@ export class AcknowledgementObserver {
     }
   }
 
-  #lossesOf({ bucket, key }: DoneWrite, { homes, formerHomes }: KeyPlace): readonly MemoryLoss[] {
-    return lossesOfHomes({ bucket, key, homes, formerHomes }, { memoryLosses: this.#deps.memoryLosses });
+  #lossesOf({ bucket, key }: DoneWrite, { homes: replicas, formerReplicas }: KeyPlace): readonly MemoryLoss[] {
+    return lossesOfReplicas({ bucket, key, homes: replicas, formerReplicas }, { memoryLosses: this.#deps.memoryLosses });
   }
 
   /** Nodes that are no homes, and lost the hints that they kept for others. */
-  #standInsLost({ homes }: KeyPlace, sinceMs: number): number {
+  #fallbacksLost({ homes: replicas }: KeyPlace, sinceMs: number): number {
     const lost = this.#deps.memoryLosses.filter(
-      (loss) => !homes.includes(loss.node) && loss.lost !== 'unsynced' && loss.atMs >= sinceMs,
+      (loss) => !replicas.includes(loss.node) && loss.lost !== 'unsynced' && loss.atMs >= sinceMs,
     );
     return new Set(lost.map(({ node }) => node)).size;
   }
@@ -218,13 +218,13 @@ export class AcknowledgementObserver {
     );
   }
 
-  #home(node: string, { engineKey }: KeyPlace, write: DoneWrite, view: keyof ObservedDisk): Holding {
+  #replica(node: string, { engineKey }: KeyPlace, write: DoneWrite, view: keyof ObservedDisk): Holding {
     const sealed = this.#deps.disks.get(node)?.[view](engineKey);
     return holdingOf(engineKey, sealed, write);
   }
 
-  #isHinted(home: string, { recordKey }: KeyPlace, write: DoneWrite): boolean {
-    const id = new TextEncoder().encode(home);
+  #isHinted(replica: string, { recordKey }: KeyPlace, write: DoneWrite): boolean {
+    const id = new TextEncoder().encode(replica);
     const hintKey = new Uint8Array(2 + id.length + recordKey.length);
     hintKey.set([keyPrefix.hint, id.length]);
     hintKey.set(id, 2);
@@ -255,8 +255,8 @@ export class AcknowledgementObserver {
   }
 }
 
-function ownersOf({ homes, formerHomes = [] }: KeyPlace): readonly string[] {
-  return formerHomes.length === 0 ? homes : [...homes, ...formerHomes];
+function ownersOf({ homes: replicas, formerReplicas = [] }: KeyPlace): readonly string[] {
+  return formerReplicas.length === 0 ? replicas : [...replicas, ...formerReplicas];
 }
 
 function holdingOf(engineKey: Uint8Array, sealed: Uint8Array | undefined, write: DoneWrite): Holding {

@@ -209,12 +209,12 @@ export class ClientConnection implements ClientTransport {
   import(
     request: ImportRequest,
     options: CallOptions,
-    onAnswer: (answer: ImportResponse) => void,
+    onResponse: (response: ImportResponse) => void,
   ): Promise<CallResult<undefined>> {
     const path = '/kindred.v1.ExportService/Import';
     const parts = [encode(ImportRequest, request)];
     return this.#stream(path, Buffer.alloc(0), parts, options, (message) =>
-      onAnswer(ImportResponse.decode(message)),
+      onResponse(ImportResponse.decode(message)),
     );
   }
 
@@ -295,17 +295,17 @@ export class ClientConnection implements ClientTransport {
     method: string,
     requestCodec: MessageCodec<Q>,
     request: Q,
-    answerCodec: MessageCodec<A>,
+    responseCodec: MessageCodec<A>,
     options: CallOptions,
   ): Promise<CallResult<A>> {
-    let answer: A | undefined;
+    let response: A | undefined;
     const bytes = encode(requestCodec, request);
     const result = await this.#stream(method, bytes, undefined, options, (message) => {
-      answer = answerCodec.decode(message);
+      response = responseCodec.decode(message);
     });
     if (result.kind === 'failed') return result;
-    if (answer === undefined) return failed(unavailable, 'the call ended without an answer');
-    return { kind: 'answered', answer };
+    if (response === undefined) return failed(unavailable, 'the call ended without an answer');
+    return { kind: 'answered', response };
   }
 
   async #stream(
@@ -386,7 +386,7 @@ export class ClientConnection implements ClientTransport {
         if (delay === 'blocked') return;
         const late = trace === undefined ? '' : this.#path.lateFrom(delay);
         lastArrival = Math.max(lastArrival, scheduler.nowMicros + delay);
-        scheduler.at(lastArrival, this.#owner, eventKind.answer, () => {
+        scheduler.at(lastArrival, this.#owner, eventKind.response, () => {
           trace?.add({
             atMicros: scheduler.nowMicros,
             kind: 'client',
@@ -439,7 +439,7 @@ export class ClientConnection implements ClientTransport {
             ended: (status) => {
               const last =
                 status === undefined
-                  ? ({ kind: 'answered', answer: undefined } as const)
+                  ? ({ kind: 'answered', response: undefined } as const)
                   : failedWith(status);
               if (status !== undefined) scheduler.mix(status.code);
               toClient(64, `${method} ${status === undefined ? 'ok' : `status ${status.code}`}`, () =>
@@ -463,7 +463,7 @@ export class ClientConnection implements ClientTransport {
         );
       };
       if (target === undefined) {
-        scheduler.at(scheduler.nowMicros + 2 * delay, this.#owner, eventKind.answer, () =>
+        scheduler.at(scheduler.nowMicros + 2 * delay, this.#owner, eventKind.response, () =>
           finish(failed(unavailable, 'connection refused')),
         );
         return;
@@ -477,7 +477,7 @@ export class ClientConnection implements ClientTransport {
       forget = target.onBreak(() => {
         const back = this.#path.delayFrom(64);
         if (back === 'blocked') return;
-        scheduler.at(scheduler.nowMicros + back, this.#owner, eventKind.answer, () =>
+        scheduler.at(scheduler.nowMicros + back, this.#owner, eventKind.response, () =>
           finish(failed(unavailable, 'the connection broke')),
         );
       });

@@ -115,7 +115,7 @@ export class ServerCall extends EventEmitter {
     return waiting;
   }
 
-  answer(error: Partial<StatusObject> | null, message: Uint8Array | null | undefined): void {
+  response(error: Partial<StatusObject> | null, message: Uint8Array | null | undefined): void {
     if (this.#over) return;
     if (error === null && message !== null && message !== undefined) this.#listener.message(message);
     this.#finish(error === null ? undefined : (error as StatusObject));
@@ -190,7 +190,7 @@ export class SimulatedClientPort {
     switch (route.type) {
       case 'unary':
         (route.handle as handleUnaryCall<Buffer, Buffer>)(call as never, (error, message) =>
-          call.answer(error as StatusObject | null, message),
+          call.response(error as StatusObject | null, message),
         );
         break;
       case 'serverStream':

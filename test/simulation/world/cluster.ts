@@ -19,7 +19,7 @@ import {
 } from './acknowledgement-observer.ts';
 import { ClientConnection } from './client-connection.ts';
 import { CollectionObserver, heldLongEnoughMs, hybridAheadMs } from './collection-observer.ts';
-import { DamageObserver } from './corruption-observer.ts';
+import { CorruptionObserver } from './corruption-observer.ts';
 import { allOf, DiskObserver, deadSinceMicros, replicaState } from './disk-observer.ts';
 import { FaultInjector } from './fault-injector.ts';
 import { HintObserver } from './hint-observer.ts';
@@ -39,7 +39,7 @@ const defaultRepair = { comparisonMs: 2_000 };
 const rebuildMs = 8_000;
 
 /** What one node thinks of another that is not up. */
-export interface Judgement {
+export interface Assessment {
   readonly by: string;
   readonly node: string;
   readonly state: 'suspect' | 'failed';
@@ -69,7 +69,7 @@ export class Cluster {
   /** Compares acknowledgements with the disks. */
   readonly acknowledgements: AcknowledgementObserver;
   /** Judges what takes the place of damaged records; absent: no bit rots. */
-  readonly damage: DamageObserver | undefined;
+  readonly damage: CorruptionObserver | undefined;
   /** Judges what replicas remove from their disks. */
   readonly collections: CollectionObserver;
   /** Judges which hints nodes remove; absent where hints may be dropped for their age. */
@@ -89,13 +89,13 @@ export class Cluster {
   constructor(
     world: World,
     plan: SeedPlan,
-    onDefect: (node: string, problem: string) => void,
+    onBug: (node: string, problem: string) => void,
     programOf: ProgramOf = () => thisRelease,
   ) {
     this.#world = world;
     this.#graceMs = plan.repair?.graceMs;
     this.#network = new SimulatedNetwork(world, plan.network);
-    this.observer = new DiskObserver(world.scheduler, onDefect);
+    this.observer = new DiskObserver(world.scheduler, onBug);
     this.#partitions = plan.partitions;
     const members = plan.nodes.filter((node) => plan.reconfiguration?.joining.includes(node) !== true);
     const rots = plan.faults.some(({ kind }) => kind === 'bit-flip');
@@ -118,10 +118,10 @@ export class Cluster {
             network: this.#network,
             disk,
             clock,
-            onDefect,
-            onSetAside: (node) => {
-              if (!this.faults.setAside(node))
-                onDefect(node, 'set its data directory aside, though its disk has never been put back');
+            onBug,
+            onQuarantine: (node) => {
+              if (!this.faults.quarantine(node))
+                onBug(node, 'set its data directory aside, though its disk has never been put back');
             },
             onServing: (node, mapNumber) => this.maps.serves(node, mapNumber),
             onServed: (node, mapNumber) => this.maps.served(node, mapNumber),
@@ -170,12 +170,12 @@ export class Cluster {
       disks,
       groupsOf: (recordKey, mapNumber) => this.maps.groupsOf(recordKey, mapNumber),
     });
-    if (rots) this.damage = new DamageObserver({ ...known, disks, writes: this.acknowledgements.writes });
+    if (rots) this.damage = new CorruptionObserver({ ...known, disks, writes: this.acknowledgements.writes });
     this.hints =
       this.#graceMs === undefined
         ? new HintObserver({
             disks,
-            isHome: (node, bucket, key) => this.#placeOf(bucket, key).homes.includes(node),
+            isReplica: (node, bucket, key) => this.#placeOf(bucket, key).homes.includes(node),
             engineKeyOf: (bucket, key) => this.#placeOf(bucket, key).engineKey,
             ...known,
           })
@@ -183,7 +183,7 @@ export class Cluster {
     this.collections = new CollectionObserver(
       {
         disks,
-        homesOf: (bucket, key) => this.#placeOf(bucket, key).homes,
+        replicasOf: (bucket, key) => this.#placeOf(bucket, key).homes,
         ...known,
         clockErrorMsMax: () => this.#hastyMs,
       },
@@ -235,16 +235,16 @@ export class Cluster {
   }
 
   /** Whom nodes do not take for up, as they say it themselves. */
-  judgements(): readonly Judgement[] {
-    const judgements: Judgement[] = [];
+  assessments(): readonly Assessment[] {
+    const assessments: Assessment[] = [];
     for (const { id, node } of this.#processes.values()) {
       for (const alarm of node?.snapshot.alarms ?? []) {
         const [, accused, state, reason] = /^(n\d) is (suspect|failed): (.*)$/.exec(alarm) ?? [];
         if (accused === undefined || reason === undefined) continue;
-        judgements.push({ by: id, node: accused, state: state as Judgement['state'], reason });
+        assessments.push({ by: id, node: accused, state: state as Assessment['state'], reason });
       }
     }
-    return judgements;
+    return assessments;
   }
 
   /** Ends a process or the power of its machine, until `start`. */
@@ -274,7 +274,7 @@ export class Cluster {
   }
 
   /** A record on the disk of a member that does not own it. `undefined`: there is none. */
-  get stray(): string | undefined {
+  get misplaced(): string | undefined {
     for (const node of this.maps.members) {
       for (const { key: engineKey } of this.#process(node).disk.entriesNow(keyPrefix.record)) {
         const recordKey = engineKey.subarray(3);
@@ -383,15 +383,15 @@ export class Cluster {
 
   /** All of a key's history that clients do not see. */
   observed(bucket: string, key: string): Omit<KeyHistory, 'bucket' | 'key' | 'attempts'> {
-    const { homes, formerHomes, homesLeast, engineKey } = this.#placeOf(bucket, key);
+    const { homes: replicas, formerReplicas, replicasLeast, engineKey } = this.#placeOf(bucket, key);
     const mortal = this.#mortalRecords(bucket, key);
     return {
       conflictPolicy: conflictPolicyOf(bucket),
-      homes,
-      formerHomes,
-      homesLeast,
+      homes: replicas,
+      formerReplicas,
+      replicasLeast,
       witnessed: this.observer.witnessed(bucket, key),
-      replicas: homes.map((id) => {
+      replicas: replicas.map((id) => {
         const state = replicaState(id, engineKey, this.#storedAt(id, engineKey));
         return this.#isAged(state) ? { ...state, isAged: true } : state;
       }),
@@ -441,9 +441,9 @@ export class Cluster {
   #placeOf(bucket: string, key: string): KeyPlace {
     const recordKey = recordKeyOfText(bucket, key);
     const partition = partitionOf(tokenOf(hash64, recordKey), this.#partitions);
-    const { homes, former: formerHomes, homesLeast } = this.maps.ownersOf(recordKey);
+    const { homes: replicas, former: formerReplicas, replicasLeast } = this.maps.ownersOf(recordKey);
     const engineKey = Buffer.concat([Uint8Array.of(1, partition >> 8, partition & 0xff), recordKey]);
-    return { homes, formerHomes, homesLeast, engineKey, recordKey };
+    return { homes: replicas, formerReplicas, replicasLeast, engineKey, recordKey };
   }
 
   #storedAt(node: string, engineKey: Uint8Array): Uint8Array | undefined {

@@ -18,7 +18,7 @@ const engineKey = Buffer.concat([Uint8Array.of(1, 0, 0), recordKeyOf('b', Buffer
 type Listener = (key: Uint8Array, value: Uint8Array) => void;
 
 /** Three homes of one key. Time is what a test says it is. */
-class Homes {
+class Replicas {
   readonly losses: MemoryLoss[] = [];
   readonly #held = new Map<string, Uint8Array>();
   readonly #stored = new Map<string, Listener>();
@@ -29,8 +29,8 @@ class Homes {
   #nowMs = 0;
 
   constructor(clockErrorMs = 0) {
-    const homes = ['n1', 'n2', 'n3'];
-    const disks = homes.map((node) => {
+    const replicas = ['n1', 'n2', 'n3'];
+    const disks = replicas.map((node) => {
       const disk = {
         onStored: (listener: Listener) => this.#stored.set(node, listener),
         onRecordRemoved: (listener: Listener) => this.#removed.set(node, listener),
@@ -43,7 +43,7 @@ class Homes {
     this.#observer = new CollectionObserver(
       {
         disks: new Map(disks),
-        homesOf: () => homes,
+        replicasOf: () => replicas,
         memoryLosses: this.losses,
         nowMs: () => this.#nowMs,
         clockErrorMsMax: () => clockErrorMs,
@@ -117,51 +117,51 @@ function versionOf(counter: number, more: Partial<Version>): Version {
 }
 
 test('an old tombstone that all homes hold may go', () => {
-  const homes = new Homes().tombstone('n1', 1_000, 900).tombstone('n2', 1_000, 900);
-  expect(homes.removedAt('n1', 14_000)).toEqual([]);
+  const replicas = new Replicas().tombstone('n1', 1_000, 900).tombstone('n2', 1_000, 900);
+  expect(replicas.removedAt('n1', 14_000)).toEqual([]);
 });
 
 test('a tombstone whose replica has not held it for the grace', () => {
-  const homes = new Homes().tombstone('n1', 5_000, 900);
-  expect(homes.removedAt('n1', 14_000)).toEqual([
+  const replicas = new Replicas().tombstone('n1', 5_000, 900);
+  expect(replicas.removedAt('n1', 14_000)).toEqual([
     'n1 removed b/k from its disk: it was stored there 9000 ms ago, and the grace is 12000 ms',
   ]);
 });
 
 test('a restored disk holds a tombstone since it came on the disk that was copied', () => {
-  const homes = new Homes().tombstone('n1', 1_000, 900);
-  const restore = homes.copy('n1');
-  homes.tombstone('n1', 9_000, 901);
+  const replicas = new Replicas().tombstone('n1', 1_000, 900);
+  const restore = replicas.copy('n1');
+  replicas.tombstone('n1', 9_000, 901);
   expect(restore().removedAt('n1', 14_000)).toEqual([]);
 });
 
 test('a tombstone that came back to an emptied disk has not been there for the grace', () => {
-  const homes = new Homes().tombstone('n1', 1_000, 900).empty('n1').tombstone('n1', 5_000, 900);
-  expect(homes.removedAt('n1', 14_000)).toEqual([
+  const replicas = new Replicas().tombstone('n1', 1_000, 900).empty('n1').tombstone('n1', 5_000, 900);
+  expect(replicas.removedAt('n1', 14_000)).toEqual([
     'n1 removed b/k from its disk: it was stored there 9000 ms ago, and the grace is 12000 ms',
   ]);
 });
 
 test('a deletion that is young by every clock', () => {
-  expect(new Homes().tombstone('n1', 1_000, 9_000).removedAt('n1', 14_000)).toEqual([
+  expect(new Replicas().tombstone('n1', 1_000, 9_000).removedAt('n1', 14_000)).toEqual([
     `n1 removed b/k from its disk: by no clock was it dead for longer than ${5_000 + hybridAheadMs} ms, and the grace is 12000 ms`,
   ]);
-  expect(new Homes(7_000).tombstone('n1', 1_000, 9_000).removedAt('n1', 14_000)).toEqual([]);
+  expect(new Replicas(7_000).tombstone('n1', 1_000, 9_000).removedAt('n1', 14_000)).toEqual([]);
 });
 
 test('another home holds what was deleted, and nothing will tell it', () => {
-  const homes = (): Homes => new Homes().value('n3', 500).tombstone('n1', 1_000, 900);
-  expect(homes().removedAt('n1', 14_000)).toEqual([
+  const replicas = (): Replicas => new Replicas().value('n3', 500).tombstone('n1', 1_000, 900);
+  expect(replicas().removedAt('n1', 14_000)).toEqual([
     'n1 removed b/k from its disk: n3 still holds 1/1/1 ("v1"), which it had superseded',
   ]);
   // Its old disk came back after the others had compared: whoever meets it refuses it.
-  expect(homes().loses('n3', 13_000, 'recent').removedAt('n1', 14_000)).toEqual([]);
-  expect(homes().loses('n3', 900, 'recent').removedAt('n1', 14_000)).toHaveLength(1);
-  expect(homes().loses('n3', 13_000, 'unsynced').removedAt('n1', 14_000)).toHaveLength(1);
+  expect(replicas().loses('n3', 13_000, 'recent').removedAt('n1', 14_000)).toEqual([]);
+  expect(replicas().loses('n3', 900, 'recent').removedAt('n1', 14_000)).toHaveLength(1);
+  expect(replicas().loses('n3', 13_000, 'unsynced').removedAt('n1', 14_000)).toHaveLength(1);
 });
 
 test('a value that lives', () => {
-  expect(new Homes().value('n1', 500).removedAt('n1', 60_000)).toEqual([
+  expect(new Replicas().value('n1', 500).removedAt('n1', 60_000)).toEqual([
     'n1 removed b/k from its disk: it holds values that live: 1/1/1 ("v1")',
   ]);
 });

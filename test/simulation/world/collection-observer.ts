@@ -32,7 +32,7 @@ export type WatchedDisk = Pick<
 
 export interface CollectionObserverDependencies {
   readonly disks: ReadonlyMap<string, WatchedDisk>;
-  readonly homesOf: (bucket: string, key: string) => readonly string[];
+  readonly replicasOf: (bucket: string, key: string) => readonly string[];
   /** Grows while the run goes on. */
   readonly memoryLosses: readonly MemoryLoss[];
   readonly nowMs: () => number;
@@ -119,7 +119,7 @@ export class CollectionObserver {
     const path = { bucket: split.bucket, key: textOfKey(split) };
     // Their leader collects them by other rules, and their clients notice what goes too early.
     if (split.bucket === linearizableBucket.name || split.bucket === restoredBucket) return;
-    if (!this.#deps.homesOf(path.bucket, path.key).includes(node)) {
+    if (!this.#deps.replicasOf(path.bucket, path.key).includes(node)) {
       this.#dropped(node, engineKey, { ...path, ...removed });
       return;
     }
@@ -137,8 +137,8 @@ export class CollectionObserver {
     };
     if (record === undefined) {
       this.#heldBy(node).delete(latin1(engineKey));
-      const others = this.#deps.homesOf(path.bucket, path.key).filter((home) => home !== node);
-      const holder = others.find((home) => this.#couldRepair(home, engineKey));
+      const others = this.#deps.replicasOf(path.bucket, path.key).filter((replica) => replica !== node);
+      const holder = others.find((replica) => this.#couldRepair(replica, engineKey));
       if (holder !== undefined) violate(`its record was damaged, and ${holder} holds what could repair it`);
       return;
     }
@@ -159,7 +159,7 @@ export class CollectionObserver {
     this.#heldBy(node).delete(latin1(engineKey));
     const heldMs = storedAtMs === undefined ? graceMs : nowMs - storedAtMs;
     // A deletion counts from when it came, and comparisons with other homes take longer than the disk.
-    const isAlone = this.#deps.homesOf(path.bucket, path.key).length === 1;
+    const isAlone = this.#deps.replicasOf(path.bucket, path.key).length === 1;
     if (heldMs < heldLongEnoughMs(0, graceMs) - (isAlone ? diskMsMax : 0))
       violate(`it was stored there ${Math.round(heldMs)} ms ago, and the grace is ${graceMs} ms`);
     this.#lookAtOthers(node, engineKey, record, { ...path, sinceMs: storedAtMs ?? 0, violate });
@@ -172,10 +172,10 @@ export class CollectionObserver {
   ): void {
     const sinceMs = this.#heldBy(node).get(latin1(engineKey))?.sinceMs ?? 0;
     this.#heldBy(node).delete(latin1(engineKey));
-    const homes = this.#deps.homesOf(bucket, key);
-    if (homes.some((home) => this.#lostItsDisk(home, sinceMs))) return;
-    const held = homes.map((home) =>
-      replicaState(home, engineKey, this.#deps.disks.get(home)?.entryNow(engineKey)),
+    const replicas = this.#deps.replicasOf(bucket, key);
+    if (replicas.some((replica) => this.#lostItsDisk(replica, sinceMs))) return;
+    const held = replicas.map((replica) =>
+      replicaState(replica, engineKey, this.#deps.disks.get(replica)?.entryNow(engineKey)),
     );
     const isKnown = (dot: string): boolean =>
       held.some(
@@ -201,8 +201,8 @@ export class CollectionObserver {
   }
 
   /** Whether a home holds a record that is not as good as nothing: one that lives, or has not been dead for the grace. */
-  #couldRepair(home: string, engineKey: Uint8Array): boolean {
-    const versions = allOf(replicaState(home, engineKey, this.#deps.disks.get(home)?.entryNow(engineKey)));
+  #couldRepair(replica: string, engineKey: Uint8Array): boolean {
+    const versions = allOf(replicaState(replica, engineKey, this.#deps.disks.get(replica)?.entryNow(engineKey)));
     if (versions.length === 0) return false;
     const since = deadSinceMicros(versions);
     if (since === undefined) return true;
@@ -223,16 +223,16 @@ export class CollectionObserver {
     },
   ): void {
     const clock = record.clock.map(({ replica, epoch, counter }) => [replica, epoch, counter] as const);
-    for (const home of this.#deps.homesOf(about.bucket, about.key)) {
-      if (home === node || this.#lostItsDisk(home, about.sinceMs)) continue;
-      const sealed = this.#deps.disks.get(home)?.entryNow(engineKey);
-      const held = replicaState(home, engineKey, sealed);
+    for (const replica of this.#deps.replicasOf(about.bucket, about.key)) {
+      if (replica === node || this.#lostItsDisk(replica, about.sinceMs)) continue;
+      const sealed = this.#deps.disks.get(replica)?.entryNow(engineKey);
+      const held = replicaState(replica, engineKey, sealed);
       const revived = allOf(held).filter(
         ({ dot, value, expiresAtMicros }) =>
           value !== undefined && expiresAtMicros === undefined && coversParts(clock, partsOf(dot)),
       );
       for (const { dot, value } of revived)
-        about.violate(`${home} still holds ${dot} ("${value}"), which it had superseded`);
+        about.violate(`${replica} still holds ${dot} ("${value}"), which it had superseded`);
     }
   }
 

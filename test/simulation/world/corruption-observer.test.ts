@@ -9,7 +9,7 @@ import { sealValue } from '../../../src/storage/value-envelope.ts';
 import { done, HandMadeHistory, seen } from '../../checkers/hand-made-history.ts';
 import type { MemoryLoss } from '../../checkers/history.ts';
 import type { DoneWrite } from '../../checkers/known-versions.ts';
-import { DamageObserver } from './corruption-observer.ts';
+import { CorruptionObserver } from './corruption-observer.ts';
 
 const recordKey = recordKeyOf('b', Buffer.from('k'));
 const engineKey = Buffer.concat([Uint8Array.of(1, 0, 0), recordKey]);
@@ -24,7 +24,7 @@ function messagesOf(
   const writes = new HandMadeHistory().put('v', 10, 90, 'a2', { outcome }).history().attempts;
   const stored: ((key: Uint8Array, value: Uint8Array) => void)[] = [];
   const rot = { node: 'n1', atMs: 100, lost: 'records', keys: new Set(['b/k']) } as const;
-  const observer = new DamageObserver({
+  const observer = new CorruptionObserver({
     disks: new Map([['n1', { onStored: (listener) => stored.push(listener), onReplaced: () => {} }]]),
     placeOf: () => ({ homes: ['n1', 'n2', 'n3'], engineKey, recordKey }),
     memoryLosses: rots ? [rot, ...losses] : losses,

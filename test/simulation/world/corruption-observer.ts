@@ -10,7 +10,7 @@ import { crc32 } from 'node:zlib';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import { attemptText } from '../../checkers/attempt-text.ts';
-import { lossesOfHomes, quorumOf } from '../../checkers/copies-left.ts';
+import { lossesOfReplicas, quorumOf } from '../../checkers/copies-left.ts';
 import type { MemoryLoss, Violation } from '../../checkers/history.ts';
 import type { DoneWrite } from '../../checkers/known-versions.ts';
 import { textOfKey } from '../../workload/key-text.ts';
@@ -18,7 +18,7 @@ import { type AcknowledgementObserverDependencies, knows } from './acknowledgeme
 import { openedRecord } from './disk-observer.ts';
 import { keyPrefix, type SimulatedDisk } from './simulated-disk.ts';
 
-export interface DamageObserverDependencies
+export interface CorruptionObserverDependencies
   extends Pick<AcknowledgementObserverDependencies, 'placeOf' | 'memoryLosses' | 'mayBeCollected' | 'nowMs'> {
   readonly disks: ReadonlyMap<string, Pick<SimulatedDisk, 'onStored' | 'onReplaced'>>;
   /** All that were acknowledged so far. */
@@ -36,11 +36,11 @@ const repairMsMax = 30_000;
 /** Where records begin in an engine key. */
 const recordHeaderLength = 3;
 
-export class DamageObserver {
+export class CorruptionObserver {
   readonly violations: Violation[] = [];
-  readonly #deps: DamageObserverDependencies;
+  readonly #deps: CorruptionObserverDependencies;
 
-  constructor(dependencies: DamageObserverDependencies) {
+  constructor(dependencies: CorruptionObserverDependencies) {
     this.#deps = dependencies;
     for (const [node, disk] of dependencies.disks) {
       const records = new Map<string, Stored>();
@@ -72,7 +72,7 @@ export class DamageObserver {
     if (had === undefined || has === undefined) return;
     const nowMs = this.#deps.nowMs();
     const place = placeOf(bucket, key);
-    const losses = lossesOfHomes({ bucket, key, ...place }, { memoryLosses });
+    const losses = lossesOfReplicas({ bucket, key, ...place }, { memoryLosses });
     for (const write of writes) {
       if (write.bucket !== bucket || write.key !== key) continue;
       const { dot, acked } = write.outcome;
@@ -92,6 +92,6 @@ export class DamageObserver {
   }
 }
 
-function isMore({ node, lost }: MemoryLoss, rotten: string): boolean {
-  return node !== rotten || lost !== 'records';
+function isMore({ node, lost }: MemoryLoss, corrupt: string): boolean {
+  return node !== corrupt || lost !== 'records';
 }

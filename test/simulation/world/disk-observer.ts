@@ -7,7 +7,7 @@ import { hasClosed } from '../../../src/core/causality/closed-epochs.ts';
 import type { Version, VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
-import { decodeAgreedRecord, isAgreedRecord } from '../../../src/core/linearizable/linearizable-record-codec.ts';
+import { decodeLinearizableRecord, isLinearizableRecord } from '../../../src/core/linearizable/linearizable-record-codec.ts';
 import { shownRecord } from '../../../src/core/linearizable/shown-record.ts';
 import { Value } from '../../../src/gen/kindred/v1/types.ts';
 import { readNumber64 } from '../../../src/storage/number64.ts';
@@ -59,7 +59,7 @@ export class DiskObserver {
   readonly #byKey = new Map<string, WitnessedVersion[]>();
   readonly #mortal = new Map<string, Map<string, DeadRecord>>();
   readonly #seen = new Map<string, Witnessed>();
-  readonly #makers = new Map<number, string>();
+  readonly #coordinatingReplicas = new Map<number, string>();
   readonly #closed = new Set<string>();
 
   readonly #onMalformed: (node: string, problem: string) => void;
@@ -110,13 +110,13 @@ export class DiskObserver {
     if (engineKey[0] !== identityPrefix) return;
     if (!replicaNames.has(Buffer.from(engineKey.subarray(1)).toString('latin1'))) return;
     const replica = readNumber64(openValue(crc32, engineKey, sealed) ?? engineKey);
-    if (replica !== undefined) this.#makers.set(replica, node);
+    if (replica !== undefined) this.#coordinatingReplicas.set(replica, node);
   }
 
   #stored(node: string, engineKey: Uint8Array, sealed: Uint8Array, sealedBefore?: Uint8Array): void {
     const bytes = openValue(crc32, engineKey, sealed);
     // What clients are told of linearizable keys is checked by itself.
-    if (bytes === undefined || isAgreedRecord(bytes)) return;
+    if (bytes === undefined || isLinearizableRecord(bytes)) return;
     const name = splitRecordKey(engineKey.subarray(headerLength));
     const key = textOfKey(name);
     const record = openedRecord(bytes);
@@ -131,10 +131,10 @@ export class DiskObserver {
       const dot = dotName(version);
       const identity = `${name.bucket}/${key} ${dot} ${fingerprint}`;
       const known = this.#seen.get(identity);
-      const isMaker = this.#makers.get(version.dot.replica) === node;
+      const isCoordinatingReplica = this.#coordinatingReplicas.get(version.dot.replica) === node;
       if (known !== undefined) {
         if (known.node !== node) known.alsoStoredBy ??= node;
-        if (isMaker) known.replaced ??= replacedBy(record, engineKey, sealedBefore);
+        if (isCoordinatingReplica) known.replaced ??= replacedBy(record, engineKey, sealedBefore);
         continue;
       }
       const list = this.#byKey.get(`${name.bucket}/${key}`) ?? [];
@@ -149,7 +149,7 @@ export class DiskObserver {
           version.requestId === undefined ? undefined : Buffer.from(version.requestId).toString('hex'),
         fingerprint,
         alsoStoredBy: undefined,
-        replaced: isMaker ? replacedBy(record, engineKey, sealedBefore) : undefined,
+        replaced: isCoordinatingReplica ? replacedBy(record, engineKey, sealedBefore) : undefined,
       };
       this.#seen.set(identity, witnessed);
       list.push(witnessed);
@@ -196,7 +196,7 @@ export function replicaState(
 /** The record in the bytes. `undefined`: nothing that a node could have meant to store. */
 export function openedRecord(bytes: Uint8Array): VersionedRecord | undefined {
   try {
-    return isAgreedRecord(bytes) ? shownRecord(decodeAgreedRecord(bytes, crc32)) : decodeRecord(bytes, crc32);
+    return isLinearizableRecord(bytes) ? shownRecord(decodeLinearizableRecord(bytes, crc32)) : decodeRecord(bytes, crc32);
   } catch (error) {
     if (error instanceof MalformedError) return undefined;
     throw error;

@@ -19,7 +19,7 @@ function injectorFor(world: TestWorld): { readonly injector: FaultInjector; read
     slow: (factor: number) => note(`slow ${factor}`),
     failReads: (percent: number) => note(`fail ${percent}`),
   };
-  const clock = { standStill: () => note('still'), goOn: () => note('goes on') };
+  const clock = { stall: () => note('still'), goOn: () => note('goes on') };
   const network = { slow: (from: string, to: string, micros: number) => note(`${from} ${to} ${micros}`) };
   const process = { disk, clock } as unknown as SimulatedProcess;
   const injector = new FaultInjector(

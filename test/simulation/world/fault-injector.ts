@@ -37,7 +37,7 @@ export class FaultInjector {
   #forNextMap: (() => void)[] = [];
   #healed = false;
   /** Whether a damaged record that no other replica can repair is given up before the run ends. */
-  #givesUpDamage = false;
+  #givesUpCorruption = false;
 
   constructor(world: World, network: SimulatedNetwork, processes: ReadonlyMap<string, SimulatedProcess>) {
     this.#world = world;
@@ -47,7 +47,7 @@ export class FaultInjector {
 
   /** Schedules all faults of the plan, its times counted from `startMicros`. */
   schedule(plan: SeedPlan, startMicros: number): void {
-    this.#givesUpDamage = plan.repair?.graceMs !== undefined;
+    this.#givesUpCorruption = plan.repair?.graceMs !== undefined;
     for (const fault of plan.faults) {
       const atMicros = startMicros + fault.atMs * 1000;
       if (fault.kind === 'restore') {
@@ -98,7 +98,7 @@ export class FaultInjector {
 
   /** The only copy of a record stays damaged for half the grace of tombstones, which is longer than most runs. */
   #mayRotOn(node: string): (engineKey: Uint8Array) => boolean {
-    if (this.#givesUpDamage) return () => true;
+    if (this.#givesUpCorruption) return () => true;
     const elsewhere = new Set<string>();
     for (const [other, { disk }] of this.#processes)
       if (other !== node)
@@ -208,7 +208,7 @@ export class FaultInjector {
       case 'clock-stop': {
         const { clock } = this.#process(fault.node);
         this.#strongest(fault, fault.node, { value: 1, none: 0 }, (still) =>
-          still > 0 ? clock.standStill() : clock.goOn(),
+          still > 0 ? clock.stall() : clock.goOn(),
         );
         break;
       }
@@ -219,7 +219,7 @@ export class FaultInjector {
    * A node has come back empty, because its data were older than deletions that others had forgotten. False: they cannot
    * have been, its disk was never put back.
    */
-  setAside(node: string): boolean {
+  quarantine(node: string): boolean {
     const wasPutBack = this.memoryLosses.some((loss) => loss.node === node && loss.lost === 'recent');
     this.#lost(node, 'everything');
     return wasPutBack;

@@ -68,7 +68,7 @@ export class FrameNames {
         );
         return { text: `heartbeat probe: ${found.join(', ')}`, keys: [] };
       }
-      return { text: `heartbeat ${sequence} answered${answerTo(hello)}`, keys: [] };
+      return { text: `heartbeat ${sequence} answered${responseTo(hello)}`, keys: [] };
     } catch {
       return { text: `${frame.byteLength} bytes that do not decode`, keys: [] };
     }
@@ -94,7 +94,7 @@ export class FrameNames {
   #replies(frame: Uint8Array): FrameName {
     const { replies, hello } = ExchangeResponse.decode(frame);
     return nameOf(
-      answerTo(hello).trimStart(),
+      responseTo(hello).trimStart(),
       replies.map((reply) => this.#reply(reply)),
     );
   }
@@ -114,9 +114,9 @@ export class FrameNames {
   }
 }
 
-function nameOf(greeting: string, parts: readonly FrameName[]): FrameName {
+function nameOf(handshake: string, parts: readonly FrameName[]): FrameName {
   const shown = parts.slice(0, shownMax).map(({ text }) => text);
-  if (greeting !== '') shown.unshift(greeting);
+  if (handshake !== '') shown.unshift(handshake);
   if (parts.length > shownMax) shown.push(`${parts.length - shownMax} more`);
   return {
     text: shown.length === 0 ? 'nothing' : shown.join(', '),
@@ -124,7 +124,7 @@ function nameOf(greeting: string, parts: readonly FrameName[]): FrameName {
   };
 }
 
-function answerTo(hello: { readonly accepted: boolean; readonly refusal: string } | undefined): string {
+function responseTo(hello: { readonly accepted: boolean; readonly refusal: string } | undefined): string {
   if (hello === undefined) return '';
   return hello.accepted ? ' hello accepted' : ` hello refused: ${hello.refusal}`;
 }

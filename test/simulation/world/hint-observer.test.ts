@@ -40,7 +40,7 @@ function removed(held: number | undefined, memoryLosses: readonly MemoryLoss[] =
   const disks = new Map(['n1', 'n2'].map((node) => [node, disk(node)]));
   const observer = new HintObserver({
     disks,
-    isHome: () => true,
+    isReplica: () => true,
     engineKeyOf: () => engineKey,
     memoryLosses,
     nowMs: () => 7,

@@ -20,7 +20,7 @@ import type { SimulatedDisk } from './simulated-disk.ts';
 export interface HintObserverDependencies {
   readonly disks: ReadonlyMap<string, Pick<SimulatedDisk, 'onHintRemoved' | 'durableNow'>>;
   /** Whether the node keeps the key now. A hint for one that keeps it no more may go. */
-  readonly isHome: (node: string, bucket: string, key: string) => boolean;
+  readonly isReplica: (node: string, bucket: string, key: string) => boolean;
   /** The engine key of a record. */
   readonly engineKeyOf: (bucket: string, key: string) => Uint8Array;
   /** Grows while the run goes on. */
@@ -46,11 +46,11 @@ export class HintObserver {
     if (hinted === undefined) return;
     const nameEnd = 2 + (hintKey[1] as number);
     const target = new TextDecoder().decode(hintKey.subarray(2, nameEnd));
-    const { memoryLosses, disks, isHome, engineKeyOf, nowMs } = this.#deps;
+    const { memoryLosses, disks, isReplica, engineKeyOf, nowMs } = this.#deps;
     if (memoryLosses.some(({ node, lost }) => node === target && lost !== 'unsynced')) return;
     const name = splitRecordKey(hintKey.subarray(nameEnd));
     const key = textOfKey(name);
-    if (!isHome(target, name.bucket, key)) return;
+    if (!isReplica(target, name.bucket, key)) return;
     const engineKey = engineKeyOf(name.bucket, key);
     const stored = disks.get(target)?.durableNow(engineKey);
     const bytes = stored === undefined ? undefined : openValue(crc32, engineKey, stored);

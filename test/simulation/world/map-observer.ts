@@ -47,7 +47,7 @@ export interface Owners {
   /** Other nodes that own it by another arrangement that was in use, or was to be. */
   readonly former: readonly string[];
   /** See `KeyHistory`. */
-  readonly homesLeast?: number;
+  readonly replicasLeast?: number;
 }
 
 export class MapObserver {
@@ -107,31 +107,31 @@ export class MapObserver {
   }
 
   ownersOf(recordKey: Uint8Array): Owners {
-    const homesIn = (owned: Owned): readonly string[] => this.#homesIn(owned, recordKey);
-    const homes = homesIn(this.#present);
-    if (this.#arrangements.size === 1) return { homes, former: [] };
-    const sets = [...this.#arrangements.values()].map(homesIn);
+    const replicasIn = (owned: Owned): readonly string[] => this.#replicasIn(owned, recordKey);
+    const replicas = replicasIn(this.#present);
+    if (this.#arrangements.size === 1) return { homes: replicas, former: [] };
+    const sets = [...this.#arrangements.values()].map(replicasIn);
     const all = new Set<string>(sets.flat());
     const least = Math.min(...sets.map(({ length }) => length));
-    const former = [...all].filter((node) => !homes.includes(node));
+    const former = [...all].filter((node) => !replicas.includes(node));
     const isSame = sets.every(({ length }) => length === least);
-    return { homes, former, ...(!isSame && { homesLeast: least }) };
+    return { homes: replicas, former, ...(!isSame && { replicasLeast: least }) };
   }
 
   /** The sets of nodes among each of which a request needs its level. `undefined`: it was placed by an older map than the newest. */
   groupsOf(recordKey: Uint8Array, mapNumber: number): readonly (readonly string[])[] | undefined {
     if (mapNumber !== this.number) return undefined;
-    const present = this.#homesIn(this.#present, recordKey);
-    return this.#next === undefined ? [present] : [present, this.#homesIn(this.#next, recordKey)];
+    const present = this.#replicasIn(this.#present, recordKey);
+    return this.#next === undefined ? [present] : [present, this.#replicasIn(this.#next, recordKey)];
   }
 
   /** The nodes that decide about a key since the newest map, if other ones did before. Empty: the same nodes do. */
   newOwnersOf(recordKey: Uint8Array): readonly string[] {
     if (this.#before === this.#present) return [];
-    const before = this.#homesIn(this.#before, recordKey);
-    const homes = this.#homesIn(this.#present, recordKey);
-    const isSame = homes.length === before.length && homes.every((node) => before.includes(node));
-    return isSame ? [] : homes;
+    const before = this.#replicasIn(this.#before, recordKey);
+    const replicas = this.#replicasIn(this.#present, recordKey);
+    const isSame = replicas.length === before.length && replicas.every((node) => before.includes(node));
+    return isSame ? [] : replicas;
   }
 
   /** A life of a node serves by this map. 0: it runs the last release, which knows no maps, and serves by its file as map 1 does. */
@@ -185,7 +185,7 @@ export class MapObserver {
     return known;
   }
 
-  #homesIn(owned: Owned, recordKey: Uint8Array): readonly string[] {
+  #replicasIn(owned: Owned, recordKey: Uint8Array): readonly string[] {
     const partition = partitionOf(tokenOf(hash64, recordKey), this.#deps.partitions);
     const { bucket } = splitRecordKey(recordKey);
     const ofBuckets = this.#placements.get(owned) ?? new Map<string, Placement>();

@@ -47,16 +47,16 @@ export class Operator {
   async run(startMs: number): Promise<void> {
     for (const act of this.#plan.acts) {
       await this.#pause(startMs + act.atMs - this.#nowMs);
-      await this.#carryOut(act);
+      await this.#execute(act);
     }
     this.isDone = true;
   }
 
-  async #carryOut(act: OperatorAct): Promise<void> {
+  async #execute(act: OperatorAct): Promise<void> {
     const { tell } = this.#deps;
     const name = textOf(act);
     tell(`${this.#plan.name} wants to ${name}`);
-    const untilMs = this.#nowMs + (act.patienceMs ?? Number.POSITIVE_INFINITY);
+    const untilMs = this.#nowMs + (act.timeoutMs ?? Number.POSITIVE_INFINITY);
     while (this.#nowMs < untilMs) {
       const status = await this.#status();
       const progress = status === undefined ? 'under-way' : progressOf(act, status);
@@ -70,9 +70,9 @@ export class Operator {
   }
 
   async #status(): Promise<ClusterStatus | undefined> {
-    const answer = await this.#connection.clusterStatus({ timeoutMs });
-    if (answer.kind === 'failed') return undefined;
-    const { status } = answer.answer;
+    const response = await this.#connection.clusterStatus({ timeoutMs });
+    if (response.kind === 'failed') return undefined;
+    const { status } = response.response;
     this.#waitsFor = status?.waitsFor ?? [];
     if (this.#waitsFor.length > 0) this.problem = this.#waitsFor.join('; ');
     return status;
@@ -83,20 +83,20 @@ export class Operator {
     const connection = this.#connection;
     switch (act.kind) {
       case 'abort': {
-        const answer = await connection.abortChange({ lost: [] }, { timeoutMs });
+        const response = await connection.abortChange({ lost: [] }, { timeoutMs });
         return (
-          !this.#hasFailed(name, answer) || answer.kind !== 'failed' || answer.code === failedPrecondition
+          !this.#hasFailed(name, response) || response.kind !== 'failed' || response.code === failedPrecondition
         );
       }
       case 'create-bucket': {
         const settings = {};
-        const answer = await connection.createBucket({ name: act.name, settings }, { timeoutMs });
-        return !this.#hasFailed(name, answer) || (answer.kind === 'failed' && answer.code === alreadyExists);
+        const response = await connection.createBucket({ name: act.name, settings }, { timeoutMs });
+        return !this.#hasFailed(name, response) || (response.kind === 'failed' && response.code === alreadyExists);
       }
       case 'copies': {
         const settings = { replication: String(act.copies) };
-        const answer = await connection.updateBucket({ name: act.bucket, settings }, { timeoutMs });
-        return !this.#hasFailed(name, answer) && answer.kind === 'answered' && !answer.answer.isCopied;
+        const response = await connection.updateBucket({ name: act.bucket, settings }, { timeoutMs });
+        return !this.#hasFailed(name, response) && response.kind === 'answered' && !response.response.isCopied;
       }
       default: {
         if (act.kind === 'add') this.#deps.turnOn(act.node);
@@ -111,7 +111,7 @@ export class Operator {
             );
           return false;
         }
-        const planId = planned.answer.plan?.id ?? '';
+        const planId = planned.response.plan?.id ?? '';
         // Perhaps on another node: members tell each other of their plans.
         const by = this.#deps.random.percent(70) ? connection : this.#connection;
         this.#hasFailed(name, await by.applyChange({ planId }, { timeoutMs }));
@@ -120,13 +120,13 @@ export class Operator {
     }
   }
 
-  #hasFailed(what: string, answer: CallResult<object>): boolean {
-    if (answer.kind === 'answered') {
+  #hasFailed(what: string, response: CallResult<object>): boolean {
+    if (response.kind === 'answered') {
       this.#deps.tell(`${this.#plan.name}: ${what}: accepted`);
       return false;
     }
-    this.problem = answer.message;
-    this.#deps.tell(`${this.#plan.name}: ${what}: ${answer.message}`);
+    this.problem = response.message;
+    this.#deps.tell(`${this.#plan.name}: ${what}: ${response.message}`);
     return true;
   }
 

@@ -200,8 +200,8 @@ test('a write that was done and not answered is neither done again nor undone', 
 test('a store that is open is locked, until its process is gone', async () => {
   const machine = await new Machine(1).start();
   const other = new EventOwner('other', 99);
-  const refused = machine.world.outcome(machine.disk.engineFor(other)({ kind: 'lsm', path: 'n1' }));
-  await expect(refused).rejects.toMatchObject({ name: 'EngineError', code: 'locked' });
+  const rejected = machine.world.outcome(machine.disk.engineFor(other)({ kind: 'lsm', path: 'n1' }));
+  await expect(rejected).rejects.toMatchObject({ name: 'EngineError', code: 'locked' });
   machine.crash(false);
   await machine.world.outcome(machine.disk.engineFor(other)({ kind: 'lsm', path: 'n1' }));
   expect(machine.disk.isOpen).toBe(true);
@@ -216,9 +216,9 @@ test('a store that is being opened is locked too, and the opening of a process t
     .then(() => {
       opened = true;
     });
-  const refused = machine.open();
+  const rejected = machine.open();
   owner.state = 'halted';
-  await expect(refused).rejects.toMatchObject({ code: 'locked' });
+  await expect(rejected).rejects.toMatchObject({ code: 'locked' });
   machine.disk.crash(false);
   await machine.start();
   expect(opened).toBe(false);
@@ -239,9 +239,9 @@ test.each([true, false, undefined])('a write fails with its batch applied: %s', 
     machine.disk.failNextWrite(applied);
     const failing = machine.engine.write([put('a', 'after')], { sync: true });
     const behind = machine.engine.write([put('b', 'behind')], { sync: true });
-    const answers = await machine.world.outcome(Promise.allSettled([failing, behind]));
-    for (const answer of answers)
-      expect(answer).toMatchObject({ status: 'rejected', reason: { code: 'io-error' } });
+    const responses = await machine.world.outcome(Promise.allSettled([failing, behind]));
+    for (const response of responses)
+      expect(response).toMatchObject({ status: 'rejected', reason: { code: 'io-error' } });
     expect(() => machine.engine.get(bytes('a'))).toThrow(expect.objectContaining({ code: 'io-error' }));
     await expect(machine.engine.write([put('c', '1')], { sync: true })).rejects.toMatchObject({
       code: 'io-error',
@@ -257,7 +257,7 @@ test.each([true, false, undefined])('a write fails with its batch applied: %s', 
 });
 
 test('a full disk refuses writes, and perhaps to be opened, until there is room', async () => {
-  let refused = 0;
+  let rejected = 0;
   for (const seed of seeds) {
     const machine = await new Machine(seed).start();
     machine.disk.setFull(true);
@@ -265,15 +265,15 @@ test('a full disk refuses writes, and perhaps to be opened, until there is room'
     machine.crash(false);
     await machine.start().catch((error: { code: string }) => {
       expect(error.code).toBe('disk-full');
-      refused++;
+      rejected++;
     });
     machine.disk.setFull(false);
     await machine.restart(false);
     await machine.write('a', '2', true);
     expect(machine.read('a')).toBe('2');
   }
-  expect(refused).toBeGreaterThan(5);
-  expect(refused).toBeLessThan(35);
+  expect(rejected).toBeGreaterThan(5);
+  expect(rejected).toBeLessThan(35);
 });
 
 test('reads fail as often as they shall, and nothing else does', async () => {
@@ -451,7 +451,7 @@ test('whatever happens, exactly a beginning of the batches survives, with all th
       const machine = await new Machine(seed).start();
       /** All batches that are there, in order; so many of them answered, so many of them synced. */
       let batches: { readonly id: number; readonly operations: EngineOperation[] }[] = [];
-      let answered = 0;
+      let responded = 0;
       let synced = 0;
       let id = 0;
       const next = (): EngineOperation[] => {
@@ -469,11 +469,11 @@ test('whatever happens, exactly a beginning of the batches survives, with all th
         if (one === 'write' || one === 'synced write') {
           const sync = one === 'synced write';
           await machine.world.outcome(machine.engine.write(next(), { sync }));
-          answered = batches.length;
-          if (sync) synced = answered;
+          responded = batches.length;
+          if (sync) synced = responded;
         } else if (one === 'flush') {
           await machine.world.outcome(machine.engine.flush());
-          synced = answered;
+          synced = responded;
         } else {
           const power = one.startsWith('lose power');
           if (one.endsWith('during writes')) {
@@ -482,17 +482,17 @@ test('whatever happens, exactly a beginning of the batches survives, with all th
           await machine.restart(power);
           const last = Number(machine.read('last') ?? 0);
           const kept = batches.findIndex((batch) => batch.id === last) + 1;
-          expect(kept).toBeGreaterThanOrEqual(power ? synced : answered);
+          expect(kept).toBeGreaterThanOrEqual(power ? synced : responded);
           if (!power && !one.endsWith('during writes')) expect(kept).toBe(batches.length);
           batches = batches.slice(0, kept);
-          answered = kept;
+          responded = kept;
           if (power) synced = kept;
         }
-        const twin = new Map<string, string>();
+        const duplicate = new Map<string, string>();
         for (const { operations } of batches) {
           for (const operation of operations) {
-            if (operation.kind === 'put') twin.set(text(operation.key), text(operation.value));
-            else twin.delete(text(operation.key));
+            if (operation.kind === 'put') duplicate.set(text(operation.key), text(operation.value));
+            else duplicate.delete(text(operation.key));
           }
         }
         const entries: [string, string][] = [];
@@ -502,7 +502,7 @@ test('whatever happens, exactly a beginning of the batches survives, with all th
         })) {
           entries.push([text(key), text(value)]);
         }
-        expect(entries).toEqual([...twin].sort(([a], [b]) => (a < b ? -1 : 1)));
+        expect(entries).toEqual([...duplicate].sort(([a], [b]) => (a < b ? -1 : 1)));
       }
     }),
     { numRuns: 150 },

@@ -255,7 +255,7 @@ export class SimulatedDisk {
 
   #open(options: EngineOptions, owner: EventOwner): Promise<StorageEngine> {
     const held = this.#holder;
-    const refusal =
+    const rejection =
       held !== undefined && held.owner.state !== 'halted'
         ? new EngineError('locked', `the store in ${options.path} is in use by process ${held.owner.name}`)
         : this.#kind !== undefined && this.#kind !== options.kind
@@ -267,12 +267,12 @@ export class SimulatedDisk {
             ? engineError(noSpace(), 'opening the store in', options.path)
             : undefined;
     const holder = { owner, engine: undefined as SimulatedEngine | undefined };
-    if (refusal === undefined) this.#holder = holder;
+    if (rejection === undefined) this.#holder = holder;
     return new Promise((resolve, reject) => {
       const micros = this.#duration(this.#weather.syncMin, 4 * this.#weather.syncMax);
       this.#later(micros, owner, () => {
-        if (refusal !== undefined) {
-          reject(refusal);
+        if (rejection !== undefined) {
+          reject(rejection);
           return;
         }
         if (this.#holder !== holder) return;

@@ -285,9 +285,9 @@ test('a process that is killed breaks its streams, and listens no more', async (
     expect(a.got).toEqual(numbers(a.got.length));
     if (a.got.length < 5) lost++;
     expect(b.closes).toEqual([]);
-    const refused = pair.dial();
+    const rejected = pair.dial();
     await pair.world.pass(10);
-    expect(refused.closes[0]?.code).toBe('unreachable');
+    expect(rejected.closes[0]?.code).toBe('unreachable');
     pair.ownerB = new EventOwner('b', 4);
     await pair.listen();
     const [, again] = await pair.connect();

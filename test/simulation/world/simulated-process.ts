@@ -46,9 +46,9 @@ export interface ProcessDependencies {
   readonly disk: SimulatedDisk;
   readonly clock: SimulatedClock;
   /** Told of what must never happen, whatever fails: a defect that the node itself noticed. */
-  readonly onDefect: (node: string, problem: string) => void;
+  readonly onBug: (node: string, problem: string) => void;
   /** Told when the node has set its outdated disk aside and begins with an empty one. */
-  readonly onSetAside: (node: string) => void;
+  readonly onQuarantine: (node: string) => void;
   /** Told of each life that serves, and of the number of the cluster map that it begins with. */
   readonly onServing?: (node: string, mapNumber: number) => void;
   /** Told of the number of the map by which a life served when it ended. */
@@ -87,7 +87,7 @@ const restartMicros = 500_000;
 /** What `kindred server` grants the end of a stop before it exits as it is. */
 const closeGraceMicros = 5_000_000;
 /** A defect says so in the log: see `reportIncident` and `onUnexpected` in wiring.ts. */
-const defectText = 'failed unexpectedly';
+const bugText = 'failed unexpectedly';
 
 /** What a node needs to be a member, once for each cluster: reading and checking it takes longer than many operations. */
 const configs = new Map<string, Config>();
@@ -196,10 +196,10 @@ export class SimulatedProcess {
         env,
         network: network.endpoint(this.id, owner),
         openEngine: disk.engineFor(owner),
-        setAside: async (path, stamp) => {
+        quarantine: async (path, stamp) => {
           this.#tell('sets its outdated disk aside');
           disk.wipe();
-          this.#deps.onSetAside(this.id);
+          this.#deps.onQuarantine(this.id);
           return `${path}.outdated-${stamp}`;
         },
         openClientPort: program.clientPortOpener(owner, this.clock, (port) => {
@@ -234,7 +234,7 @@ export class SimulatedProcess {
             error.name !== 'IdentityError' &&
             error.name !== 'NetworkError'
           ) {
-            this.#deps.onDefect(this.id, `could not start: ${error.stack ?? error.message}`);
+            this.#deps.onBug(this.id, `could not start: ${error.stack ?? error.message}`);
           }
           this.#exit(life, 'process');
         },
@@ -405,18 +405,18 @@ export class SimulatedProcess {
   }
 
   #logger(): Logger {
-    const { world, onDefect } = this.#deps;
+    const { world, onBug } = this.#deps;
     const { trace, scheduler } = world;
     const target = {
       write: (line: string): void => {
-        if (trace === undefined && !line.includes(defectText)) return;
+        if (trace === undefined && !line.includes(bugText)) return;
         const { level, msg, error } = JSON.parse(line) as {
           level: string;
           msg: string;
           error?: { stack?: string; message?: string };
         };
         trace?.add({ atMicros: scheduler.nowMicros, kind: 'log', at: this.id, text: `${level}: ${msg}` });
-        if (msg.includes(defectText)) onDefect(this.id, `${msg}: ${error?.stack ?? error?.message ?? ''}`);
+        if (msg.includes(bugText)) onBug(this.id, `${msg}: ${error?.stack ?? error?.message ?? ''}`);
       },
     };
     return pino(
@@ -464,9 +464,9 @@ function configText(
     const { clientPort, peerPort } = ports.get(id) ?? defaultPorts;
     return `  - { id: ${id}, host: ${id}, client_port: ${clientPort}, peer_port: ${peerPort} }`;
   });
-  const { graceMs, comparisonMs } = repair;
+  const { graceMs, comparisonMs: exchangeMs } = repair;
   const settings: [path: string, value: number][] = [
-    ['anti_entropy.interval_ms', comparisonMs],
+    ['anti_entropy.interval_ms', exchangeMs],
     // Enough for buckets with five copies.
     ['peers.frame_bytes_max', 64 * 1024 * 1024],
   ];

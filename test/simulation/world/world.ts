@@ -12,7 +12,7 @@ export const eventKind = {
   stream: 4,
   disk: 5,
   call: 6,
-  answer: 7,
+  response: 7,
   fault: 8,
   client: 9,
   process: 10,

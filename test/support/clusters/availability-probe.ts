@@ -88,8 +88,8 @@ export class AvailabilityProbe {
         return [...chosen.values()].flat();
       const key = Buffer.from(`availability/${index}`);
       const { replicas } = await topology.locate({ key: { bucket, key } });
-      const home = replicas.find((replica) => replica.home);
-      const coordinator = this.#nodes.find(({ id }) => id === home?.nodeId);
+      const primary = replicas.find((replica) => replica.home);
+      const coordinator = this.#nodes.find(({ id }) => id === primary?.nodeId);
       const keys = chosen.get(coordinator?.id ?? '');
       if (coordinator === undefined || keys === undefined || keys.length >= keysPerNode) continue;
       keys.push({ key, coordinator, acknowledgedMs: [] });

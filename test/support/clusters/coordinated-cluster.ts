@@ -84,7 +84,7 @@ export class CoordinatedCluster {
 
   /** Node `a` coordinates; the homes are the letters of `homes`. */
   constructor(
-    homes: string,
+    replicas: string,
     options: {
       readonly repairChance?: number;
       readonly hedgeFactor?: number;
@@ -92,9 +92,9 @@ export class CoordinatedCluster {
       readonly fallbacks?: string;
     } = {},
   ) {
-    const all = [...homes, ...(options.fallbacks ?? '')];
+    const all = [...replicas, ...(options.fallbacks ?? '')];
     this.replicas = all.map((name) => new FakeReplica(nodeId(name), this.env));
-    const nodes = [...homes].map(nodeId);
+    const nodes = [...replicas].map(nodeId);
     this.layout = {
       version: 4,
       serving: 4,
@@ -117,7 +117,7 @@ export class CoordinatedCluster {
         replica: {
           prepare: () => this.prepare(),
           coordinate: (...call) => this.coordinate(...call),
-          damageOf: () => this.damage,
+          corruptionOf: () => this.damage,
         },
         hints: {
           write: (...call) => this.hinted(...call),
@@ -136,7 +136,7 @@ export class CoordinatedCluster {
           manySiblings: () => this.siblingAlarms++,
         },
         repairThrottle: unthrottled,
-        giveUpDamaged: () => this.givenUp++,
+        giveUpCorrupt: () => this.givenUp++,
       },
       {
         hedgeFactor: options.hedgeFactor ?? 0,

@@ -14,7 +14,7 @@ import { freePorts } from '../../../tools/free-ports.ts';
 import { type Clients, clientsOf } from '../grpc/client-port.ts';
 import { TestAuthority, TestCredentials } from '../tls/test-authority.ts';
 
-export const patience = { timeout: 120_000, interval: 200 };
+export const retryBudget = { timeout: 120_000, interval: 200 };
 
 /** An address, with the field names of a configuration file. */
 export interface Place {
@@ -114,7 +114,7 @@ export class MovingCluster {
     );
     for (const id of ids) {
       await expect
-        .poll(async () => (await this.get(id).topology.getTopology({})).topology?.nodes, patience)
+        .poll(async () => (await this.get(id).topology.getTopology({})).topology?.nodes, retryBudget)
         .toEqual(expect.arrayContaining(expected));
     }
   }
@@ -125,11 +125,11 @@ export class MovingCluster {
     await vi.waitFor(async () => {
       const { plan } = await cluster.planChange(wish);
       await cluster.applyChange({ planId: plan?.id ?? '' });
-    }, patience);
+    }, retryBudget);
     await vi.waitFor(async () => {
       const { status } = await cluster.getClusterStatus({});
       expect(status?.change?.step ?? 0, `the change waits for ${status?.waitsFor.join('; ')}`).toBe(0);
-    }, patience);
+    }, retryBudget);
   }
 
   wipe(directory: string): void {

@@ -26,7 +26,7 @@ export interface ReconfiguringMember {
   readonly steps: string[];
   isUp: boolean;
   /** Whether it answers new connections while the others take it for down. */
-  answers: boolean;
+  responses: boolean;
   /** Whether it says that it has done its part of any change. */
   isDone: boolean;
   /** See `ChangeProgress`. */
@@ -80,8 +80,8 @@ export class ReconfiguringCluster {
       identity,
       send: (node, call, _, callback) => void this.#send(id, node, call).then(callback),
       readChange: () => ({ $case: 'changeProgress', value: this.#progressOf(member) }),
-      greetingOf: (node) => this.#greetingOf(node),
-      answers: async (node) => this.member(node).answers,
+      handshakeOf: (node) => this.#handshakeOf(node),
+      responses: async (node) => this.member(node).responses,
       lastStoreOf: (node) => this.members.get(node)?.identity.replicaId,
       // Each member hears at another time how much space a node has left.
       waiting: () => this.waiting.map((member) => ({ ...member, diskFree: Number(id.slice(1)) })),
@@ -100,7 +100,7 @@ export class ReconfiguringCluster {
       reconfiguration,
       steps,
       isUp: true,
-      answers: false,
+      responses: false,
       isDone: true,
       droppedUpTo: 0,
       release,
@@ -136,11 +136,11 @@ export class ReconfiguringCluster {
     return over;
   }
 
-  #greetingOf(node: NodeId): Hello | undefined {
+  #handshakeOf(node: NodeId): Hello | undefined {
     const member = this.members.get(node);
     if (!member?.isUp) return undefined;
-    const greeting = Hello.decode(new Uint8Array());
-    return { ...greeting, nodeId: node, replicaId: member.identity.replicaId, ...member.release };
+    const handshake = Hello.decode(new Uint8Array());
+    return { ...handshake, nodeId: node, replicaId: member.identity.replicaId, ...member.release };
   }
 
   #progressOf({

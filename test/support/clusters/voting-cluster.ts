@@ -5,7 +5,7 @@
  */
 
 import {
-  chooseDeciders,
+  chooseVoters,
   type Electorate,
   electorateOf,
   survivorsOf,
@@ -23,7 +23,7 @@ import { recoveredMap, recoveredNumber } from '../../../src/core/cluster-map/rec
 import type { MapVote, VoteOnMap } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { MapKeeper } from '../../../src/reconfiguration/cluster-map/map-keeper.ts';
 import { proposeMap } from '../../../src/reconfiguration/cluster-map/map-proposal.ts';
-import type { Answer } from '../../../src/reconfiguration/member-calls.ts';
+import type { Response } from '../../../src/reconfiguration/member-calls.ts';
 import { SeededRandom } from '../fakes/seeded-random.ts';
 
 /** What can be wrong with a cluster, to see that the judge finds it. */
@@ -201,7 +201,7 @@ export class VotingCluster {
       holdCalls: () => {},
       adopt: (next: ClusterMap) => {
         layout.map = next;
-        this.#judge(next);
+        this.#check(next);
       },
     };
     const identity = {
@@ -223,7 +223,7 @@ export class VotingCluster {
     const keeper = new MapKeeper({
       layout,
       identity,
-      greetingOf: () => undefined,
+      handshakeOf: () => undefined,
       onFormatRaised: () => {},
     });
     return { id, disk, writes, process: { keeper, layout } };
@@ -235,7 +235,7 @@ export class VotingCluster {
     const { map } = process.layout;
     const storeOf = (node: NodeId): number | undefined =>
       this.#random.percent(80) ? this.#memberOf(node).disk.store : undefined;
-    const chosen = chooseDeciders({
+    const chosen = chooseVoters({
       members: map.present.members,
       before: map.deciders,
       storeOf,
@@ -262,13 +262,13 @@ export class VotingCluster {
     const storeOf = (node: NodeId): number => this.#memberOf(node).disk.store;
     const draft = recoveredMap(map, { nodes: lost, stores: lost.map(storeOf) });
     const members = map.present.members.filter((member) => !lost.includes(member.id));
-    const deciders = chooseDeciders({ members, before: [], storeOf, lost: draft.lost });
+    const voters = chooseVoters({ members, before: [], storeOf, lost: draft.lost });
     const survivors = survivorsOf(map, lost);
     const most = quorumOf(survivors.voters.length);
     this.#recovered.set(draft.number, map);
     this.#decide(
       process,
-      { ...draft, origin: `recovery ${++this.#proposals}`, deciders },
+      { ...draft, origin: `recovery ${++this.#proposals}`, deciders: voters },
       this.#flaw === 'most-survivors-recover' ? { ...survivors, needed: most } : survivors,
     );
   }
@@ -293,7 +293,7 @@ export class VotingCluster {
     proposeMap(deps, map, next, electorate)
       .then((outcome) => {
         if (outcome.kind === 'undecided') return undefined;
-        this.#judge(outcome.map);
+        this.#check(outcome.map);
         return process.keeper.take(outcome.map);
       })
       .catch((error: unknown) => {
@@ -306,7 +306,7 @@ export class VotingCluster {
     void this.#callsOf(from.process).tellMap(to.id, encodeMap(from.process.layout.map));
   }
 
-  #judge(map: ClusterMap): void {
+  #check(map: ClusterMap): void {
     const text = encodeMap(map);
     const known = this.#decided.get(map.number) ?? text;
     this.#decided.set(map.number, known);
@@ -347,19 +347,19 @@ export class VotingCluster {
     caller: Process,
     node: NodeId,
     ask: (to: Process) => Promise<Reply | undefined>,
-  ): Promise<Answer<Reply>> {
+  ): Promise<Response<Reply>> {
     return new Promise((resolve) => {
-      const answer = (value: Reply | undefined): void => {
+      const response = (value: Reply | undefined): void => {
         if (value === undefined) return;
         this.#events.push({ process: caller, run: () => resolve({ kind: 'answer', value }) });
       };
-      const question = (): void => {
-        ask(this.#memberOf(node).process).then(answer, () => {
+      const query = (): void => {
+        ask(this.#memberOf(node).process).then(response, () => {
           this.violation ??= `${node} has heard of two maps with one number`;
         });
       };
       if (this.#isQuiet || !this.#random.percent(10))
-        this.#events.push({ process: undefined, run: question });
+        this.#events.push({ process: undefined, run: query });
       this.#waits.push({
         process: caller,
         run: () => resolve({ kind: 'none', problem: 'did not answer' }),

@@ -36,7 +36,7 @@ import type {
   ObservedChange,
   RecoveredCluster,
   RecoveryWish,
-  Refusal,
+  Rejection,
 } from '../../../src/reconfiguration/admin/administration.ts';
 
 const mebibyte = 1024 * 1024;
@@ -54,7 +54,7 @@ export class FakeAdministration implements Administration {
   readonly layout: ClusterLayout;
   readonly wishes: ChangeWish[] = [];
   /** What the next call is refused with. */
-  refusal: Refusal | undefined;
+  refusal: Rejection | undefined;
   change: ObservedChange | undefined;
   waitsFor: readonly string[] = [];
   progress: ReadonlyMap<string, ChangeProgress> = new Map();
@@ -77,7 +77,7 @@ export class FakeAdministration implements Administration {
     this.layout = new ClusterLayout({ ...config, members: config.members.slice(0, 3) }, hash64);
   }
 
-  async plan(wish: ChangeWish): Promise<ChangePlan | Refusal> {
+  async plan(wish: ChangeWish): Promise<ChangePlan | Rejection> {
     this.wishes.push(wish);
     if (this.refusal !== undefined) return this.refusal;
     const waiting = (id: NodeId): MapMember => this.#waiting.find((node) => node.id === id) as MapMember;
@@ -97,7 +97,7 @@ export class FakeAdministration implements Administration {
     return { kind: 'planned', id, mapNumber: map.number, moves: planned.moves, notes: planned.notes };
   }
 
-  async apply(planId: string): Promise<DecidedMap | Refusal> {
+  async apply(planId: string): Promise<DecidedMap | Rejection> {
     const next = this.#plans.get(planId);
     if (this.refusal !== undefined) return this.refusal;
     if (next === undefined) return { kind: 'refused', cause: 'state', reason: `no plan ${planId} is known` };
@@ -106,21 +106,21 @@ export class FakeAdministration implements Administration {
     return this.decide(this.layout.map.present, { step: 'copy', other: next });
   }
 
-  async abort({ lost = [] }: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Refusal> {
+  async abort({ lost = [] }: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Rejection> {
     if (this.refusal !== undefined) return this.refusal;
     this.lost = lost;
     this.change = { state: 'aborted', mapNumber: this.layout.version + 1, durationMs: 5_000 };
     return this.decide(this.layout.map.present, undefined);
   }
 
-  async recover({ lost = [], confirm }: RecoveryWish): Promise<RecoveredCluster | Refusal> {
+  async recover({ lost = [], confirm }: RecoveryWish): Promise<RecoveredCluster | Rejection> {
     if (this.refusal !== undefined) return this.refusal;
     this.lost = lost;
     const { map, hash64 } = this.layout;
     if (confirm !== map.clusterId)
       return { kind: 'refused', cause: 'request', reason: `add --confirm ${map.clusterId}` };
-    const deciders = [{ node: nodeId('n1'), store: 1 }];
-    const recovered = { ...recoveredMap(map, { nodes: lost, stores: [2] }), deciders };
+    const voters = [{ node: nodeId('n1'), store: 1 }];
+    const recovered = { ...recoveredMap(map, { nodes: lost, stores: [2] }), deciders: voters };
     this.layout.adopt(recovered);
     return { kind: 'recovered', map: recovered, left: copiesLeft(map, lost, hash64) };
   }
@@ -138,7 +138,7 @@ export class FakeAdministration implements Administration {
           : isIn(map.change?.other, member.id)
             ? 'member'
             : 'leaving',
-        isDecider: member.id !== 'n4',
+        isVoter: member.id !== 'n4',
         progress: this.progress.get(member.id),
       })),
       waiting: this.#waiting,
@@ -147,16 +147,16 @@ export class FakeAdministration implements Administration {
     };
   }
 
-  async createBucket(bucket: Bucket): Promise<DecidedMap | Refusal> {
+  async createBucket(bucket: Bucket): Promise<DecidedMap | Rejection> {
     if (this.refusal !== undefined) return this.refusal;
     return this.#decideBucket(addBucket(this.layout.map, bucket));
   }
 
-  async updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Refusal> {
+  async updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Rejection> {
     return this.#decideBucket(changeBucket(this.layout.map, name, settings));
   }
 
-  async deleteBucket(name: string): Promise<DecidedMap | Refusal> {
+  async deleteBucket(name: string): Promise<DecidedMap | Rejection> {
     const deleted = deleteBucket(this.layout.map, name, 0, 0);
     if (deleted.kind === 'changed') this.layout.adopt({ ...deleted.map, deciders: [] });
     return deleted.kind === 'refused' ? deleted : { kind: 'decided', map: this.layout.map };
@@ -166,17 +166,17 @@ export class FakeAdministration implements Administration {
     return 0;
   }
 
-  async advanceRevisions(): Promise<DecidedMap | Refusal> {
+  async advanceRevisions(): Promise<DecidedMap | Rejection> {
     return { kind: 'decided', map: this.layout.map };
   }
 
-  async changeAccess(...change: Parameters<Administration['changeAccess']>): Promise<DecidedMap | Refusal> {
+  async changeAccess(...change: Parameters<Administration['changeAccess']>): Promise<DecidedMap | Rejection> {
     const changed = mapWithAccess(this.layout.map, ...change);
     if (changed.kind === 'changed') this.layout.adopt({ ...changed.map, deciders: [] });
     return changed.kind === 'refused' ? changed : { kind: 'decided', map: this.layout.map };
   }
 
-  #decideBucket(change: BucketChange): DecidedMap | Refusal {
+  #decideBucket(change: BucketChange): DecidedMap | Rejection {
     if (change.kind === 'refused') return change;
     if (change.kind === 'unchanged') return { kind: 'decided', map: this.layout.map };
     return this.decide(change.map.present, change.map.change);

@@ -85,7 +85,7 @@ export class FakeEnv implements Env {
   }
 
   /** Moves the clock without firing anything: what a process that was stopped sees when it goes on. */
-  standStill(durationMs: number): void {
+  stall(durationMs: number): void {
     this.#nowMs += durationMs;
   }
 

@@ -3,11 +3,11 @@
 import { crc32 } from 'node:zlib';
 import {
   digestOfBytes,
-  type FindAnswer,
-  type ForwardAnswer,
-  type KeepAnswer,
-  type MergeAnswer,
-  type ReadAnswer,
+  type FindResponse,
+  type ForwardResponse,
+  type KeepResponse,
+  type MergeResponse,
+  type ReplicaReadResponse,
   type ReplicaClient,
 } from '../../../src/coordinator/replica-client.ts';
 import { mergeRecords, type VersionedRecord } from '../../../src/core/causality/record.ts';
@@ -25,11 +25,11 @@ export class FakeReplica implements ReplicaClient {
   record: VersionedRecord | undefined;
   reading: Manner = 'answer';
   merging: Manner = 'answer';
-  finding: FindAnswer | 'silent' = { kind: 'unseen' };
-  keeping: KeepAnswer | 'silent' = { kind: 'stored' };
+  finding: FindResponse | 'silent' = { kind: 'unseen' };
+  keeping: KeepResponse | 'silent' = { kind: 'stored' };
   /** For whom this node was asked to keep a hint, in order. */
   readonly keptFor: NodeId[] = [];
-  forwarding: ForwardAnswer | 'silent' = { kind: 'failed', reason: 'not-sent' };
+  forwarding: ForwardResponse | 'silent' = { kind: 'failed', reason: 'not-sent' };
   /** Every call, in order: `read`, `digest`, `merge`, `find`, `keep`, `forward`. */
   readonly calls: string[] = [];
   /** Answers everything twice, as no replica should. */
@@ -40,13 +40,13 @@ export class FakeReplica implements ReplicaClient {
     this.#env = env;
   }
 
-  read(_key: Uint8Array, digestOnly: boolean, timeoutMs: number, done: (answer: ReadAnswer) => void): void {
+  read(_key: Uint8Array, digestOnly: boolean, timeoutMs: number, done: (response: ReplicaReadResponse) => void): void {
     this.calls.push(digestOnly ? 'digest' : 'read');
     const bytes = this.record === undefined ? undefined : encodeRecord(this.record, crc32);
-    const answer: ReadAnswer = digestOnly
+    const response: ReplicaReadResponse = digestOnly
       ? { kind: 'digest', digest: digestOfBytes(bytes) }
       : { kind: 'record', bytes };
-    this.#answer(this.reading, answer, timeoutMs, done);
+    this.#response(this.reading, response, timeoutMs, done);
   }
 
   merge(
@@ -54,21 +54,21 @@ export class FakeReplica implements ReplicaClient {
     bytes: Uint8Array,
     options: { readonly sync: boolean },
     timeoutMs: number,
-    done: (answer: MergeAnswer) => void,
+    done: (response: MergeResponse) => void,
   ): void {
     this.calls.push('merge');
     if (this.merging === 'answer') {
       const incoming = decodeRecord(bytes, crc32);
       this.record = this.record === undefined ? incoming : mergeRecords(this.record, incoming, 'siblings');
     }
-    this.#answer(this.merging, { kind: 'merged', changed: true, synced: options.sync }, timeoutMs, done);
+    this.#response(this.merging, { kind: 'merged', changed: true, synced: options.sync }, timeoutMs, done);
   }
 
   find(
     _key: Uint8Array,
     _requestId: Uint8Array,
     timeoutMs: number,
-    done: (answer: FindAnswer) => void,
+    done: (response: FindResponse) => void,
   ): void {
     this.calls.push('find');
     if (this.finding === 'silent') this.#timeOut(timeoutMs, done);
@@ -81,7 +81,7 @@ export class FakeReplica implements ReplicaClient {
     _record: Uint8Array,
     _targetMark: number,
     timeoutMs: number,
-    done: (answer: KeepAnswer) => void,
+    done: (response: KeepResponse) => void,
   ): void {
     this.calls.push('keep');
     this.keptFor.push(target);
@@ -89,30 +89,30 @@ export class FakeReplica implements ReplicaClient {
     else done(this.keeping);
   }
 
-  forward(_operation: Uint8Array, timeoutMs: number, done: (answer: ForwardAnswer) => void): void {
+  forward(_operation: Uint8Array, timeoutMs: number, done: (response: ForwardResponse) => void): void {
     this.calls.push('forward');
     if (this.forwarding === 'silent') this.#timeOut(timeoutMs, done);
     else done(this.forwarding);
   }
 
-  #answer<A>(
+  #response<A>(
     manner: Manner,
-    answer: A,
+    response: A,
     timeoutMs: number,
-    done: (answer: A | { readonly kind: 'failed'; readonly reason: ReplicaFailureReason }) => void,
+    done: (response: A | { readonly kind: 'failed'; readonly reason: ReplicaFailureReason }) => void,
   ): void {
     if (manner === 'silent') {
       this.#timeOut(timeoutMs, done);
       return;
     }
-    const given = manner === 'answer' ? answer : ({ kind: 'failed', reason: manner } as const);
+    const given = manner === 'answer' ? response : ({ kind: 'failed', reason: manner } as const);
     done(given);
     if (this.stutters) done(given);
   }
 
   #timeOut(
     timeoutMs: number,
-    done: (answer: { readonly kind: 'failed'; readonly reason: ReplicaFailureReason }) => void,
+    done: (response: { readonly kind: 'failed'; readonly reason: ReplicaFailureReason }) => void,
   ): void {
     this.#env.timers.after(timeoutMs, () => done({ kind: 'failed', reason: 'timed-out' }));
   }

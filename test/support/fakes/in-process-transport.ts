@@ -186,8 +186,8 @@ export class InProcessTransport implements ClientTransport {
   #unary<A>(method: MethodName, request: unknown, options: CallOptions): Promise<CallResult<A>> {
     return this.#call<A>(options, async () => {
       const call = this.#circumstances(method, options, 100);
-      const answer = await this.#store.handlers[method](this.#passed(method, 'requestType', request), call);
-      return this.#passed(method, 'responseType', answer) as A;
+      const response = await this.#store.handlers[method](this.#passed(method, 'requestType', request), call);
+      return this.#passed(method, 'responseType', response) as A;
     });
   }
 
@@ -200,8 +200,8 @@ export class InProcessTransport implements ClientTransport {
     return this.#call(options, async (arrived) => {
       const call: StreamingCall<unknown> = {
         ...this.#circumstances(method, options, 100),
-        send: (answer) => {
-          const item = this.#passed(method, 'responseType', answer) as A;
+        send: (response) => {
+          const item = this.#passed(method, 'responseType', response) as A;
           arrived(() => onItem(item));
           return undefined;
         },
@@ -256,17 +256,17 @@ export class InProcessTransport implements ClientTransport {
         finish({ kind: 'failed', code: deadlineExceeded, message: 'deadline', detail: undefined }),
       );
       if (random.percent(options.lossPercent)) return;
-      const answerIsLost = random.percent(options.lossPercent);
+      const responseIsLost = random.percent(options.lossPercent);
       const backMs = random.between(1, 10);
       env.timers.after(random.between(1, 10), () => {
         const arrived = (task: () => void): void => {
-          if (answerIsLost) return;
+          if (responseIsLost) return;
           env.timers.after(backMs, () => {
             if (!over) task();
           });
         };
         serve(arrived).then(
-          (answer) => arrived(() => finish({ kind: 'answered', answer })),
+          (response) => arrived(() => finish({ kind: 'answered', response })),
           (error: unknown) => {
             if (!(error instanceof StatusError)) throw error;
             arrived(() => finish({ kind: 'failed', ...error.item }));

@@ -3,5 +3,5 @@
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
 
 export const noKeyOperations: KeyOperations = {
-  carryOut: () => Promise.reject(new Error('this test has no linearizable bucket')),
+  execute: () => Promise.reject(new Error('this test has no linearizable bucket')),
 };

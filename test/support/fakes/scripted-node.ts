@@ -89,7 +89,7 @@ export function failureOf(code: Code, message: string, detail: Partial<ErrorDeta
   };
 }
 
-const usualAnswers = {
+const usualResponses = {
   get: () => ({}),
   put: () => ({}),
   touch: ({ context }: TouchRequest) => ({ applied: context.length > 0 }),
@@ -120,7 +120,7 @@ class ScriptedNode {
     scans: [],
     tokens: [],
   };
-  answers: {
+  responses: {
     get: (request: GetRequest) => Partial<GetResponse>;
     put: (request: PutRequest) => Partial<PutResponse>;
     touch: (request: TouchRequest) => { readonly applied: boolean };
@@ -130,7 +130,7 @@ class ScriptedNode {
       request: WatchRequest,
       context: { trailer: Metadata },
     ) => readonly Parameters<typeof WatchResponse.create>[0][];
-  } = usualAnswers;
+  } = usualResponses;
   /** When set, get and put answer nothing until the call is cancelled or its deadline passes. */
   hangs = false;
   /** When set, reads and writes end with it. */
@@ -141,7 +141,7 @@ class ScriptedNode {
       ...{ gets: [], puts: [], deletes: [], touches: [], updates: [], watches: [], scans: [] },
       tokens: [],
     };
-    this.answers = { ...usualAnswers };
+    this.responses = { ...usualResponses };
     this.hangs = false;
     this.failure = undefined;
   }
@@ -154,7 +154,7 @@ class ScriptedNode {
     this.#server.add(WatchServiceDefinition, {
       async *watch(request, context) {
         node.asked.watches.push(structuredClone(request));
-        for (const message of node.answers.watch(request, context)) yield WatchResponse.create(message);
+        for (const message of node.responses.watch(request, context)) yield WatchResponse.create(message);
         failureOf(Code.UNAVAILABLE, 'the node is shutting down', { reason: 13 })(context);
       },
     });
@@ -182,7 +182,7 @@ class ScriptedNode {
         node.asked.gets.push(structuredClone(request));
         if (node.hangs) await new Promise((resolve) => context.signal.addEventListener('abort', resolve));
         node.failure?.(context);
-        return GetResponse.create(node.answers.get(request));
+        return GetResponse.create(node.responses.get(request));
       },
       async update(request, context) {
         node.asked.updates.push(structuredClone(request));
@@ -205,7 +205,7 @@ class ScriptedNode {
         return PutResponse.create({
           context: CONTEXT,
           dot: { replica: 255, epoch: 1, counter: 2 },
-          ...node.answers.put(request),
+          ...node.responses.put(request),
         });
       },
       async delete(request, context) {
@@ -216,7 +216,7 @@ class ScriptedNode {
       async touch(request, { metadata }) {
         node.asked.touches.push(structuredClone(request));
         node.asked.tokens.push(metadata.get('authorization'));
-        return { ...node.answers.touch(request), context: CONTEXT, report: undefined };
+        return { ...node.responses.touch(request), context: CONTEXT, report: undefined };
       },
       async *batchGet() {},
       async *batchWrite() {},
@@ -236,7 +236,7 @@ class ScriptedNode {
       },
       async *scan(request) {
         node.asked.scans.push(structuredClone(request));
-        for (const message of node.answers.scan(request)) yield ScanResponse.create(message);
+        for (const message of node.responses.scan(request)) yield ScanResponse.create(message);
       },
     };
   }

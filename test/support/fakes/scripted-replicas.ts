@@ -10,11 +10,11 @@ import {
 import type { WatchDependencies } from '../../../src/watch/watcher.ts';
 import type { FakeEnv } from './fake-env.ts';
 
-export interface HomesScript {
+export interface ReplicasScript {
   /** The homes of each partition. */
   readonly homes: readonly (readonly string[])[];
   /** `undefined`: it has nothing to tell yet. Logs begin, and are settled, by themselves. */
-  readonly answer: (node: string, question: FollowChanges) => Partial<FollowedChanges> | undefined;
+  readonly response: (node: string, query: FollowChanges) => Partial<FollowedChanges> | undefined;
 }
 
 const told: FollowedChanges = {
@@ -31,18 +31,18 @@ const told: FollowedChanges = {
 };
 
 /** `n1` is the node that the client watches through. */
-export function scriptedHomes(env: FakeEnv, { homes, answer }: HomesScript): WatchDependencies {
+export function scriptedReplicas(env: FakeEnv, { homes: replicas, response }: ReplicasScript): WatchDependencies {
   const placement = {
-    homes: (partition: number): readonly NodeId[] => (homes[partition] ?? []).map(nodeId),
+    homes: (partition: number): readonly NodeId[] => (replicas[partition] ?? []).map(nodeId),
     ownedPartitions: (node: NodeId) =>
-      homes.flatMap((owners, partition) => (owners.includes(node) ? [partitionId(partition)] : [])),
+      replicas.flatMap((owners, partition) => (owners.includes(node) ? [partitionId(partition)] : [])),
   };
   return {
     env,
     self: nodeId('n1'),
     layout: {
       version: 1,
-      partitions: homes.length,
+      partitions: replicas.length,
       partitionOf: () => partitionId(0),
       ownerClassOf: () => 0,
       deletedBy: () => 0,
@@ -50,10 +50,10 @@ export function scriptedHomes(env: FakeEnv, { homes, answer }: HomesScript): Wat
     },
     crc32,
     isUp: () => true,
-    ask: async (node, question) => {
+    ask: async (node, query) => {
       await new Promise(setImmediate);
-      const isQuick = question.step === Step.STEP_BEGIN || question.step === Step.STEP_SETTLE;
-      const value = answer(node, question) ?? (isQuick ? {} : undefined);
+      const isQuick = query.step === Step.STEP_BEGIN || query.step === Step.STEP_SETTLE;
+      const value = response(node, query) ?? (isQuick ? {} : undefined);
       return value === undefined ? { kind: 'unanswered' } : { kind: 'answer', value: { ...told, ...value } };
     },
     onGap: () => undefined,

@@ -110,7 +110,7 @@ export function open(
 
 export const heading: Buffer = encodeFields([[':status', '200']]);
 
-export function answer({ stream }: Served, body: Uint8Array): void {
+export function response({ stream }: Served, body: Uint8Array): void {
   stream.respond(heading, false);
   stream.write(body);
   stream.finish('none');

@@ -5,7 +5,7 @@ import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.t
 import { GetRequest } from '../../../src/gen/kindred/v1/kv.ts';
 import type { ErrorDetail } from '../../../src/gen/kindred/v1/types.ts';
 
-export interface RawAnswer {
+export interface RawResponse {
   readonly httpStatus: number | undefined;
   readonly grpcStatus: string | undefined;
   readonly message: string;
@@ -23,11 +23,11 @@ export async function rawCall(
   headers: Record<string, string | string[]>,
   sent: Uint8Array | undefined,
   settings: Http2Settings = {},
-): Promise<RawAnswer> {
+): Promise<RawResponse> {
   const session = connectHttp2(`http://${address}`, { settings });
   session.on('error', () => {});
   try {
-    return await new Promise<RawAnswer>((resolve) => {
+    return await new Promise<RawResponse>((resolve) => {
       const stream = session.request({
         ':method': 'POST',
         ':path': '/kindred.v1.KeyValueService/Get',

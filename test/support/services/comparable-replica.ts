@@ -24,10 +24,10 @@ import {
   type ReplyBody,
   replicaError,
 } from '../../../src/peer-link/peer-calls.ts';
-import type { PeerAnswer, PeerCallHandler, PeerCallHandlers } from '../../../src/peer-link/served-calls.ts';
-import { comparisonCalls } from '../../../src/repair/anti-entropy/exchange-calls.ts';
-import type { CollectionHistory, ComparisonLink } from '../../../src/repair/anti-entropy/exchange-peer.ts';
-import type { ComparisonRunDependencies } from '../../../src/repair/anti-entropy/exchange-run.ts';
+import type { PeerResponse, PeerCallHandler, PeerCallHandlers } from '../../../src/peer-link/served-calls.ts';
+import { exchangeCalls } from '../../../src/repair/anti-entropy/exchange-calls.ts';
+import type { CollectionHistory, ExchangeLink } from '../../../src/repair/anti-entropy/exchange-peer.ts';
+import type { ExchangeRunDependencies } from '../../../src/repair/anti-entropy/exchange-run.ts';
 import { ReplicaTrees } from '../../../src/repair/anti-entropy/replica-trees.ts';
 import { PlacedRecords, replicaCalls } from '../../../src/replica/placed-records.ts';
 import { RecordCache } from '../../../src/replica/record-cache.ts';
@@ -145,7 +145,7 @@ export class ComparableReplica {
       { partitions: options.partitions, rebuildEveryMs: 1e9 },
     );
     const cache = new RecordCache(2 ** 20);
-    this.store.onDamaged((recordKey) => {
+    this.store.onCorrupt((recordKey) => {
       cache.delete(nameOf(recordKey));
       this.trees.damaged(recordKey);
     });
@@ -202,7 +202,7 @@ export class ComparableReplica {
     const told = () => ({ replica: own, newestEpoch: 1, keepsHints: false });
     this.#handlers = {
       ...replicaCalls(this.records),
-      ...comparisonCalls({ trees: this.trees, settle, historyFor: () => this.history, told }),
+      ...exchangeCalls({ trees: this.trees, settle, historyFor: () => this.history, told }),
     };
   }
 
@@ -222,7 +222,7 @@ export class ComparableReplica {
         expiry: { kind: 'never' },
         requestId: undefined,
       },
-      { sync: false, forgetDamaged: false },
+      { sync: false, forgetCorrupt: false },
     );
     await stored;
     if (outcome.kind !== 'written') throw new Error(`not written: ${outcome.kind}`);
@@ -231,7 +231,7 @@ export class ComparableReplica {
 
   /** Takes in what another replica wrote. */
   async receive(key: string, record: Uint8Array, bucket = 'default'): Promise<void> {
-    await this.records.merge(keyOf(key, bucket), record, { sync: false, restoreDamaged: false });
+    await this.records.merge(keyOf(key, bucket), record, { sync: false, restoreCorrupt: false });
   }
 
   /** What is stored: record keys and records, `damaged` where one is. */
@@ -247,7 +247,7 @@ export class ComparableReplica {
   }
 
   /** What a comparison on this node needs, with links to these others. */
-  comparing(...others: readonly ComparableReplica[]): ComparisonRunDependencies {
+  comparing(...others: readonly ComparableReplica[]): ExchangeRunDependencies {
     return {
       env: this.env,
       trees: this.trees,
@@ -262,7 +262,7 @@ export class ComparableReplica {
     };
   }
 
-  #linkTo(other: ComparableReplica): ComparisonLink {
+  #linkTo(other: ComparableReplica): ExchangeLink {
     const { traffic, env, id } = this;
     return {
       get peer() {
@@ -282,7 +282,7 @@ export class ComparableReplica {
           }
           traffic.calls++;
           traffic.bytes += encodeCalls(1, [{ id: traffic.calls, timeoutMs, call: body }]).length;
-          void other.#answer(id, body).then((reply) => {
+          void other.#response(id, body).then((reply) => {
             traffic.bytes += encodeReplies([{ id: traffic.calls, reply }]).length;
             env.timers.endOfTick(() => callback({ kind: 'reply', reply }));
           });
@@ -291,13 +291,13 @@ export class ComparableReplica {
     };
   }
 
-  async #answer(node: NodeId, body: CallBody): Promise<ReplyBody> {
+  async #response(node: NodeId, body: CallBody): Promise<ReplyBody> {
     const name = body.$case as keyof ComparedCalls;
-    const handler = this.#handlers[name] as PeerCallHandler<CallBody['value'], PeerAnswer>;
-    const answer = await handler(body.value, { node, placedBy: 1, deadlineMs: Number.POSITIVE_INFINITY });
-    if (!('after' in answer)) return answer;
-    await answer.after;
-    return answer.reply;
+    const handler = this.#handlers[name] as PeerCallHandler<CallBody['value'], PeerResponse>;
+    const response = await handler(body.value, { node, placedBy: 1, deadlineMs: Number.POSITIVE_INFINITY });
+    if (!('after' in response)) return response;
+    await response.after;
+    return response.reply;
   }
 }
 

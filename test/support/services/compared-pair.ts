@@ -2,11 +2,11 @@
 
 import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
 import {
-  type ComparisonCounts,
-  type ComparisonOutcome,
-  type ComparisonRequest,
+  type ExchangeCounts,
+  type ExchangeOutcome,
+  type ExchangeRequest,
   noCounts,
-  runComparison,
+  runExchange,
 } from '../../../src/repair/anti-entropy/exchange-run.ts';
 import { bucketOf, ComparableReplica } from './comparable-replica.ts';
 
@@ -23,8 +23,8 @@ export async function pair(
 export async function compare(
   from: ComparableReplica,
   to: ComparableReplica,
-  request: Partial<ComparisonRequest> = {},
-): Promise<{ readonly outcome: ComparisonOutcome; readonly counts: ComparisonCounts }> {
+  request: Partial<ExchangeRequest> = {},
+): Promise<{ readonly outcome: ExchangeOutcome; readonly counts: ExchangeCounts }> {
   const counts = noCounts();
   const all = {
     peer: to.id,
@@ -36,5 +36,5 @@ export async function compare(
     isStopped: () => false,
     ...request,
   } as const;
-  return { outcome: await runComparison(from.comparing(to), all, counts), counts };
+  return { outcome: await runExchange(from.comparing(to), all, counts), counts };
 }

@@ -36,7 +36,7 @@ export interface HeartbeatWorld {
   readonly samples: HeartbeatSample[];
   readonly events: string[];
   ask(port: number, change?: Partial<HeartbeatDependencies>): Heartbeat;
-  answer(port: number, aheadMicros?: number, hello?: Hello, witness?: StoreWitness): Promise<HeartbeatServer>;
+  response(port: number, aheadMicros?: number, hello?: Hello, witness?: StoreWitness): Promise<HeartbeatServer>;
 }
 
 export function heartbeatWorld(latencyMs = 3): HeartbeatWorld {
@@ -56,10 +56,10 @@ export function heartbeatWorld(latencyMs = 3): HeartbeatWorld {
           env,
           hello: () => helloOf('n1'),
           hybridMicros: () => env.clock.wallMicros(),
-          onAnswer: (sample) => samples.push(sample),
+          onResponse: (sample) => samples.push(sample),
           onOpen: (peer) => events.push(`open ${peer.nodeId}`),
           onBroken: (reason) => events.push(`broken ${reason}`),
-          onRefused: (reason) => events.push(`refused ${reason}`),
+          onRejected: (reason) => events.push(`refused ${reason}`),
           ...change,
         },
         { peer: 'n2', address: { host, port } },
@@ -67,7 +67,7 @@ export function heartbeatWorld(latencyMs = 3): HeartbeatWorld {
       heartbeat.start();
       return heartbeat;
     },
-    async answer(port, aheadMicros = 0, hello = helloOf('n2'), witness = new StoreWitness()) {
+    async response(port, aheadMicros = 0, hello = helloOf('n2'), witness = new StoreWitness()) {
       const server = new HeartbeatServer({
         env,
         hello: () => hello,

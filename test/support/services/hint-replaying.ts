@@ -13,7 +13,7 @@ import { a, b, valuesOf } from './hinting-node.ts';
 export class Target {
   readonly records: Map<string, VersionedRecord> = new Map();
   up = true;
-  answer: HintDelivery = 'confirmed';
+  response: HintDelivery = 'confirmed';
   deliveries = 0;
   /** The mark that came with each. */
   readonly marks: number[] = [];
@@ -22,13 +22,13 @@ export class Target {
   async take(recordKey: Uint8Array, bytes: Uint8Array): Promise<HintDelivery> {
     this.deliveries++;
     await this.before(recordKey);
-    if (this.answer === 'confirmed') {
+    if (this.response === 'confirmed') {
       const name = Buffer.from(recordKey).toString();
       const held = this.records.get(name);
       const record = decodeRecord(bytes.slice(), crc32);
       this.records.set(name, held === undefined ? record : mergeRecords(held, record, 'siblings'));
     }
-    return this.answer;
+    return this.response;
   }
 
   values(name: string): readonly string[] {
@@ -69,12 +69,12 @@ export function startReplay(
   const { env = new FakeEnv(), wallMicros, markOf = () => 42, take, ...bounds } = options;
   const { timers, random, rarePath } = env;
   const clock = wallMicros === undefined ? env.clock : { ...env.clock, wallMicros };
-  const homes = 'homes' in options ? options.homes : [a, b];
+  const replicas = 'homes' in options ? options.homes : [a, b];
   const dropped: string[] = [];
   const countedDropped: string[] = [];
   const granted: number[] = [];
   const replayed: string[] = [];
-  const refused: string[] = [];
+  const rejected: string[] = [];
   const mapNumbers: number[] = [];
   const errors: unknown[] = [];
   let running = 0;
@@ -85,7 +85,7 @@ export function startReplay(
       isMember: (node) => node in targets,
       isUp: (node) => targets[node]?.up ?? false,
       isLost: (node) => options.isLost?.(node) ?? false,
-      homesOf: () => homes,
+      replicasOf: () => replicas,
       mapNumber: () => options.mapNumber?.() ?? 1,
       markOf,
       isSettled: () => options.isSettled?.() ?? false,
@@ -108,7 +108,7 @@ export function startReplay(
       onDropped: (node, why) => dropped.push(`${node} ${why}`),
       onCountedDropped: (node, count) => countedDropped.push(`${node} ${count}`),
       onReplayed: (node, count) => replayed.push(`${node} ${count}`),
-      onRefused: (recordKey) => refused.push(Buffer.from(recordKey).toString()),
+      onRejected: (recordKey) => rejected.push(Buffer.from(recordKey).toString()),
       onError: (error) => errors.push(error),
     },
     {
@@ -125,7 +125,7 @@ export function startReplay(
   return {
     replay,
     replayed,
-    refused,
+    refused: rejected,
     dropped,
     countedDropped,
     granted,

@@ -3,38 +3,38 @@
 import { crc32 } from 'node:zlib';
 import { expect } from 'vitest';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
-import type { AgreedRecord } from '../../../src/core/linearizable/linearizable-record.ts';
-import { decodeAgreedRecord } from '../../../src/core/linearizable/linearizable-record-codec.ts';
+import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
+import { decodeLinearizableRecord } from '../../../src/core/linearizable/linearizable-record-codec.ts';
 import { repairRecord } from '../../../src/core/linearizable/key-maintenance.ts';
 import { noPromise, type PartitionPromise } from '../../../src/core/linearizable/partition-promise.ts';
 import { Deadlines } from '../../../src/env/deadlines.ts';
 import { KeyCoordinator, type KeyCoordinatorDependencies } from '../../../src/linearizable/key-coordinator.ts';
 import type { KeyOperation } from '../../../src/linearizable/key-operation.ts';
 import { Leaders } from '../../../src/linearizable/leaders.ts';
-import type { AskedAnswer, AskedOwner, OwnerClient } from '../../../src/linearizable/owner-client.ts';
-import type { OwnersQuestion, OwnersQuestionParts } from '../../../src/linearizable/owners-query.ts';
+import type { AskedResponse, AskedOwner, OwnerClient } from '../../../src/linearizable/owner-client.ts';
+import type { OwnersQuery, OwnersQueryParts } from '../../../src/linearizable/owners-query.ts';
 import type { LeadEnd } from '../../../src/linearizable/partition-lead.ts';
 import { VotingOwners } from '../../../src/linearizable/voting-owners.ts';
 import { testBucket } from '../grpc/client-port.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 
 /** `undefined`: the owner says nothing. */
-type Answer = (question: AskedOwner['question']) => AskedAnswer | undefined;
+type Response = (query: AskedOwner['query']) => AskedResponse | undefined;
 
 export interface LeadingNodeOptions {
   /** What the other two owners say. */
-  readonly others: Answer;
+  readonly others: Response;
   /** When the others say it. Default: at once. */
-  readonly deliver?: (answer: () => void) => void;
+  readonly deliver?: (response: () => void) => void;
   /** What the node's own store says. By default it does what it is asked. */
-  readonly own?: Answer;
+  readonly own?: Response;
   readonly isUp?: (node: NodeId) => boolean;
   readonly isDiskBehind?: () => boolean;
   /** False: the cluster map names no voters yet. */
   readonly hasVoters?: boolean;
   /** See `ClusterMap`. */
   readonly roundsFrom?: () => number;
-  readonly layout?: OwnersQuestionParts['layout'];
+  readonly layout?: OwnersQueryParts['layout'];
   /** Default: no other node is asked to lead. */
   readonly linkOf?: KeyCoordinatorDependencies['linkOf'];
 }
@@ -43,38 +43,38 @@ export interface LeadingNode {
   readonly env: FakeEnv;
   readonly coordinator: KeyCoordinator;
   readonly leaders: Leaders;
-  readonly parts: OwnersQuestionParts;
+  readonly parts: OwnersQueryParts;
   /** Why the node has ceased to lead, each time. */
   readonly ends: readonly LeadEnd[];
 }
 
-const homes = ['n1', 'n2', 'n3'].map((id) => nodeId(id)) as [NodeId, NodeId, NodeId];
-const [self] = homes;
-export const done: AskedAnswer = { kind: 'done', stamp: 0, floor: 0, record: undefined };
+const replicas = ['n1', 'n2', 'n3'].map((id) => nodeId(id)) as [NodeId, NodeId, NodeId];
+const [self] = replicas;
+export const done: AskedResponse = { kind: 'done', stamp: 0, floor: 0, record: undefined };
 
 export function leadingNode(options: LeadingNodeOptions): LeadingNode {
   const { others, own = () => done, isUp = () => true, isDiskBehind = () => false } = options;
-  const { deliver = (answer) => answer() } = options;
+  const { deliver = (response) => response() } = options;
   const env = new FakeEnv();
   const ends: LeadEnd[] = [];
   let promise: PartitionPromise = noPromise;
-  let held: AgreedRecord | undefined;
+  let held: LinearizableRecord | undefined;
   const ownOwner: OwnerClient = {
-    ask: ({ question }, _timeoutMs, hear) => {
-      const said = own(question);
-      if (said?.kind === 'done' && question.kind === 'promise') promise = { ...promise, ...question };
-      if (said?.kind === 'done' && question.kind === 'store') held = decodeAgreedRecord(question.record);
+    ask: ({ query }, _timeoutMs, hear) => {
+      const said = own(query);
+      if (said?.kind === 'done' && query.kind === 'promise') promise = { ...promise, ...query };
+      if (said?.kind === 'done' && query.kind === 'store') held = decodeLinearizableRecord(query.record);
       if (said !== undefined) hear(said);
     },
   };
   const otherOwner: OwnerClient = {
-    ask: ({ question }, _timeoutMs, hear) => {
-      const said = others(question);
+    ask: ({ query }, _timeoutMs, hear) => {
+      const said = others(query);
       if (said !== undefined) deliver(() => hear(said));
     },
   };
-  const placed = { homes, groups: [homes], makers: homes, learners: [] };
-  const voters = homes.map((node, index) => ({ node, store: index + 1 }));
+  const placed = { homes: replicas, groups: [replicas], coordinatingReplicas: replicas, learners: [] };
+  const voters = replicas.map((node, index) => ({ node, store: index + 1 }));
   const layout = options.layout ?? { version: 1, serving: 1, reached: () => Promise.resolve() };
   const named = options.hasVoters === false ? {} : { voters };
   let map = { ...named, roundsFrom: 0 };
@@ -93,21 +93,21 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
     owners: new VotingOwners(voted),
     clientOf: (node: NodeId) => (node === self ? ownOwner : otherOwner),
     layout,
-    questions: new Deadlines<OwnersQuestion>(env, (question) => question.end()),
+    queries: new Deadlines<OwnersQuery>(env, (query) => query.end()),
   };
   const shared = {
     ...parts,
     env,
     isUp,
     records: { own: () => held, ageMs: () => 0 },
-    storeOf: (node: NodeId) => (isUp(node) ? homes.indexOf(node) + 1 : undefined),
+    storeOf: (node: NodeId) => (isUp(node) ? replicas.indexOf(node) + 1 : undefined),
   };
   const leaders = new Leaders({
     ...shared,
     isDiskBehind,
     leader: { store: 1, process: 1 },
     promiseOf: () => promise,
-    onDamaged: () => {},
+    onCorrupt: () => {},
     onTaken: () => {},
     onEnded: (why) => ends.push(why),
     onContended: () => {},
@@ -123,18 +123,18 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
     partitions: 8,
     leaders,
     linkOf: options.linkOf ?? (() => ({ call: () => expect.unreachable('no other node is asked to lead') })),
-    isAnswering: isUp,
+    isResponding: isUp,
   });
   return { env, coordinator, leaders, parts, ends };
 }
 
 /** Others that hold what the leader has sent them. */
-export function holdingOwners(): Answer {
+export function holdingOwners(): Response {
   let record: Uint8Array | undefined;
-  return (question) => {
-    if (question.kind === 'store') record = new Uint8Array(question.record);
-    const stamp = record === undefined ? 0 : decodeAgreedRecord(record, crc32).stamp;
-    return { kind: 'done', stamp, floor: 0, record: question.kind === 'show' ? record : undefined };
+  return (query) => {
+    if (query.kind === 'store') record = new Uint8Array(query.record);
+    const stamp = record === undefined ? 0 : decodeLinearizableRecord(record, crc32).stamp;
+    return { kind: 'done', stamp, floor: 0, record: query.kind === 'show' ? record : undefined };
   };
 }
 

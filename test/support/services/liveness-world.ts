@@ -47,7 +47,7 @@ export interface LivenessWorld {
   /** `n2 through n3,n4`, in order. */
   readonly probes: string[];
   /** Lets time pass while these nodes answer every 500 ms. */
-  pass(durationMs: number, answering: readonly string[]): void;
+  pass(durationMs: number, responding: readonly string[]): void;
 }
 
 export function livenessWorld(
@@ -58,16 +58,16 @@ export function livenessWorld(
   const board = new TestBoard();
   const probes: string[] = [];
   const liveness = new AccrualLiveness(
-    { env, board, askToProbe: (node, helpers) => probes.push(`${node} through ${helpers.join()}`) },
+    { env, board, askToProbe: (node, probers) => probes.push(`${node} through ${probers.join()}`) },
     { self: 'n1', peers, ...options },
   );
   const changes: LivenessChange[] = [];
   liveness.onChange((change) => changes.push(change));
   liveness.start();
-  const pass = (durationMs: number, answering: readonly string[]): void => {
+  const pass = (durationMs: number, responding: readonly string[]): void => {
     for (let t = 0; t < durationMs; t += 500) {
       env.advance(500);
-      for (const node of answering) liveness.heartbeatAnswered(node, sample);
+      for (const node of responding) liveness.heartbeatResponded(node, sample);
     }
   };
   return { env, liveness, board, changes, probes, pass };

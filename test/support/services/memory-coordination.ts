@@ -81,8 +81,8 @@ export class MemoryCoordination implements Coordination {
       membersMax: 20,
     });
     if (decision.kind === 'refused') {
-      const refused = { kind: 'refused', why: decision.why, record: this.records.get(key) } as const;
-      throw new OperationError(failureOfWrite(refused, operation.bucket));
+      const rejected = { kind: 'refused', why: decision.why, record: this.records.get(key) } as const;
+      throw new OperationError(failureOfWrite(rejected, operation.bucket));
     }
     this.records.set(key, decision.record);
     return {

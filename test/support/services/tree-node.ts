@@ -8,7 +8,7 @@ import type { Layout } from '../../../src/core/layout/layout.ts';
 import { Placement } from '../../../src/core/layout/placement.ts';
 import { recordKeyOf, splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf } from '../../../src/core/layout/token.ts';
-import { damagedDigest, elementHash, leafOf, leavesPerPartition } from '../../../src/core/repair/merkle-tree.ts';
+import { corruptDigest, elementHash, leafOf, leavesPerPartition } from '../../../src/core/repair/merkle-tree.ts';
 import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
 import type { Env } from '../../../src/env/env.ts';
 import { nameOf } from '../../../src/env/key-name.ts';
@@ -124,7 +124,7 @@ export class TreeNode {
     this.#cache = new RecordCache(2 ** 20);
     const cache = this.#cache;
     this.pending = new PendingRecords(this.records, this.trees, cache);
-    this.records.onDamaged((recordKey) => {
+    this.records.onCorrupt((recordKey) => {
       cache.delete(nameOf(recordKey));
       this.trees.damaged(recordKey);
     });
@@ -213,7 +213,7 @@ export class TreeNode {
       const bucket = this.#layout.buckets.get(splitRecordKey(recordKey).bucket);
       if (bucket?.replication !== replication) continue;
       const token = hash64(recordKey);
-      const element = elementHash(token, read.kind === 'found' ? hash64(read.record) : damagedDigest);
+      const element = elementHash(token, read.kind === 'found' ? hash64(read.record) : corruptDigest);
       const at = 8 * leafOf(token, partitions);
       view.setUint32(at, view.getUint32(at) ^ element.high);
       view.setUint32(at + 4, view.getUint32(at + 4) ^ element.low);
@@ -243,8 +243,8 @@ export function placeOf(key: number): BucketPlace {
 }
 
 /** Whether this node is a home of a key. */
-export function isHomeOf(place: BucketPlace): boolean {
-  return placementFor(place.bucket.replication).isHome(place.partition, self);
+export function isReplicaOf(place: BucketPlace): boolean {
+  return placementFor(place.bucket.replication).isReplica(place.partition, self);
 }
 
 function leavesText(leaves: Uint8Array): string {

@@ -2,7 +2,7 @@
 
 import { openLsmEngine } from '../../../src/storage/engines/lsm/lsm.ts';
 import { SeededRandom } from '../fakes/seeded-random.ts';
-import { isHomeOf, partitions, placeOf, TreeNode } from './tree-node.ts';
+import { isReplicaOf, partitions, placeOf, TreeNode } from './tree-node.ts';
 
 const [path, seed] = process.argv.slice(2);
 const random = new SeededRandom(Number(seed));
@@ -13,7 +13,7 @@ for (let round = 0; round < rounds; round++) {
   const busy = Math.floor(round / 15) % partitions;
   const around = random.below(400);
   const places = Array.from({ length: 16 }, (_, i) => placeOf(around + i)).filter(
-    (place) => isHomeOf(place) && place.partition === busy,
+    (place) => isReplicaOf(place) && place.partition === busy,
   );
   const writes = places.map((place) => node.put(place, `round ${round}`, { sync: random.percent(30) }));
   node.fire('store');

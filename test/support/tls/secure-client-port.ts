@@ -34,9 +34,9 @@ export async function startSecureClientPort(
     { node: 'n1', target: { write: (line) => lines.push(line) } },
   );
   const certificates = new Certificates({ env, log }, { files: credentials.files, reloadMs: 3_600_000 });
-  const refused: string[] = [];
+  const rejected: string[] = [];
   const gate = new Gate(
-    { env, log, certificates, refused: (reason) => refused.push(reason) },
+    { env, log, certificates, refused: (reason) => rejected.push(reason) },
     {
       tls: 'required',
       certificates: 'off',
@@ -52,7 +52,7 @@ export async function startSecureClientPort(
     gate,
     credentials,
     certificates,
-    refused,
+    refused: rejected,
     log: lines,
     stop: async () => {
       certificates.stop();

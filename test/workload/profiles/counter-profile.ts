@@ -55,7 +55,7 @@ async function beginRow(calls: ClientCalls, known: KnownKey): Promise<void> {
   const first = { writerId: new Uint8Array(0), sequence: 0, total: '0' };
   const result = await send(calls, known, first, { through: pickNode(calls), isRetry: false });
   if (result.kind === 'failed') return;
-  const { writerId } = result.answer;
+  const { writerId } = result.response;
   if (writerId === undefined) throw new Error('a client that has no writer_id was given none');
   rows.set(known, { writerId, total: 0, sent: [] });
 }

@@ -49,7 +49,7 @@ export async function readKey(
   const log = begin(calls, known, { kind: 'read', write: 0, test: undefined, ttlMs: undefined });
   const result = await calls.counted(through.get({ key: keyOf(known), options: undefined }, { timeoutMs }));
   if (result.kind === 'failed') return false;
-  const seen = stateOf(result.answer);
+  const seen = stateOf(result.response);
   seenOf.set(known, seen);
   end(calls, log, { kind: 'shows', state: seen.state });
   return true;
@@ -136,7 +136,7 @@ async function send(
     ),
   );
   if (touched.kind === 'failed') return failureOf(touched);
-  return touched.answer.applied ? { kind: 'applied', revision: 0 } : { kind: 'shows', ...neverSeen };
+  return touched.response.applied ? { kind: 'applied', revision: 0 } : { kind: 'shows', ...neverSeen };
 }
 
 function outcomeOf(
@@ -147,7 +147,7 @@ function outcomeOf(
   }>,
 ): Sent {
   if (result.kind === 'failed') return failureOf(result);
-  const { applied, revision = 0, current } = result.answer;
+  const { applied, revision = 0, current } = result.response;
   if (applied === true) return { kind: 'applied', revision };
   if (current === undefined) throw new Error('a refused write did not show what is there');
   return { kind: 'shows', ...stateOf(current) };

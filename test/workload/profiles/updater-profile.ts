@@ -60,7 +60,7 @@ async function update(
     const result = await calls.update(request, through, drawTimeoutMs(random));
     if (result.kind === 'answered') {
       recorder.endUpdate(log, 'done');
-      return result.answer.context;
+      return result.response.context;
     }
     const isCertain = result.detail?.writeOutcome === WriteOutcome.WRITE_OUTCOME_NOT_APPLIED;
     // Of several attempts an earlier one may have been applied.
@@ -89,7 +89,7 @@ async function fleetingTurn(calls: ClientCalls, known: KnownKey): Promise<void> 
     const changes = addition(calls.nextValue());
     const request = { key, changes, context: new Uint8Array(0), ttl, options: undefined };
     const result = await calls.update(request, through, options.timeoutMs);
-    if (result.kind === 'answered') known.learnWrite(calls.recorder.open(known.name, result.answer.context));
+    if (result.kind === 'answered') known.learnWrite(calls.recorder.open(known.name, result.response.context));
   } else if (kind < 85) {
     const causality = context === undefined ? undefined : ({ $case: 'context', value: context } as const);
     await through.delete({ key, causality, options: undefined }, options);

@@ -67,7 +67,7 @@ export class FakeNode {
 
   static async start(behaviour: Behaviour): Promise<FakeNode> {
     const server = createServer();
-    const { get = refuseAll, put = refuseAll, update = refuseAll } = behaviour;
+    const { get = rejectAll, put = rejectAll, update = rejectAll } = behaviour;
     server.add(KeyValueServiceDefinition, {
       ...unimplemented,
       ...behaviour,
@@ -75,12 +75,12 @@ export class FakeNode {
       put: async (request, context) => put(request, context),
       update: async (request, context) => update(request, context),
     });
-    server.add(WatchServiceDefinition, { watch: behaviour.watch ?? refuseAll });
+    server.add(WatchServiceDefinition, { watch: behaviour.watch ?? rejectAll });
     server.add(TopologyServiceDefinition, {
-      getTopology: refuseAll,
-      locate: refuseAll,
-      getPlacement: refuseAll,
-      watchTopology: behaviour.watchTopology ?? refuseAll,
+      getTopology: rejectAll,
+      locate: rejectAll,
+      getPlacement: rejectAll,
+      watchTopology: behaviour.watchTopology ?? rejectAll,
     });
     const port = await server.listen('127.0.0.1:0');
     const sockets = new Set<Socket>();
@@ -118,7 +118,7 @@ export class FakeNode {
 }
 
 /** Fails a call as a node does, with a detail in the trailer. */
-export function refuse(
+export function reject(
   context: CallContext,
   code: Status,
   message: string,
@@ -162,19 +162,19 @@ export function stored(): PutResponse {
 
 const someDot = Dot.fromPartial({ replica: 1, epoch: 1, counter: 1 });
 
-function refuseAll(): never {
+function rejectAll(): never {
   throw new ServerError(Status.UNIMPLEMENTED, 'not part of this test');
 }
 
 const unimplemented = {
-  get: refuseAll,
-  put: refuseAll,
-  delete: refuseAll,
-  touch: refuseAll,
-  update: refuseAll,
-  batchGet: refuseAll,
-  batchWrite: refuseAll,
-  pipeline: refuseAll,
-  scan: refuseAll,
-  getWriteOutcome: refuseAll,
+  get: rejectAll,
+  put: rejectAll,
+  delete: rejectAll,
+  touch: rejectAll,
+  update: rejectAll,
+  batchGet: rejectAll,
+  batchWrite: rejectAll,
+  pipeline: rejectAll,
+  scan: rejectAll,
+  getWriteOutcome: rejectAll,
 };

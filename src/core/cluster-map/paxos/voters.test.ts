@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { nodeId } from '../../identity.ts';
-import type { Decider, MapMember } from '../cluster-map.ts';
+import type { VoterEntry, MapMember } from '../cluster-map.ts';
 import { ballotAbove } from './ballot.ts';
-import { chooseDeciders, electorateOf, mayVote } from './voters.ts';
+import { chooseVoters, electorateOf, mayVote } from './voters.ts';
 
 /** `n1a`: node n1 in zone a. */
 const membersOf = (text: string): MapMember[] =>
@@ -16,7 +16,7 @@ const membersOf = (text: string): MapMember[] =>
     weight: 1,
   }));
 const storeOf = (node: string): number => Number(node.slice(1));
-const decider = (node: string, store = storeOf(node)): Decider => ({ node: nodeId(node), store });
+const voter = (node: string, store = storeOf(node)): VoterEntry => ({ node: nodeId(node), store });
 
 test.each([
   ['n1a', 'n1'],
@@ -25,28 +25,28 @@ test.each([
   ['n1a n2a n3a n4b n5c', 'n1 n2 n3 n4 n5'],
   ['n1a n2a n3b n4c', 'n1 n3 n4'],
   ['n1a n2a n3a n4b', 'n1 n2 n4'],
-])('of %s the deciders are %s', (members, deciders) => {
-  const chosen = chooseDeciders({ members: membersOf(members), before: [], storeOf, lost: [] });
-  expect(chosen.map(({ node }) => node).join(' ')).toBe(deciders);
+])('of %s the deciders are %s', (members, voters) => {
+  const chosen = chooseVoters({ members: membersOf(members), before: [], storeOf, lost: [] });
+  expect(chosen.map(({ node }) => node).join(' ')).toBe(voters);
 });
 
 test('where few stores are known, the deciders are still an odd number', () => {
   const known = (node: string): number | undefined => (node > 'n3' ? storeOf(node) : undefined);
   const members = membersOf('n1a n2b n3c n4d n5e');
-  const chosen = chooseDeciders({ members, before: [], storeOf: known, lost: [] });
-  expect(chosen).toEqual([decider('n4')]);
+  const chosen = chooseVoters({ members, before: [], storeOf: known, lost: [] });
+  expect(chosen).toEqual([voter('n4')]);
 });
 
 test('deciders stay, unless their store is lost or was replaced by one that nobody knows yet', () => {
   const members = membersOf('n1a n2b n3c n4d');
-  const before = [decider('n2'), decider('n3'), decider('n4')];
-  const chosen = (changes: Partial<Parameters<typeof chooseDeciders>[0]>): readonly Decider[] =>
-    chooseDeciders({ members, before, storeOf, lost: [], ...changes });
+  const before = [voter('n2'), voter('n3'), voter('n4')];
+  const chosen = (changes: Partial<Parameters<typeof chooseVoters>[0]>): readonly VoterEntry[] =>
+    chooseVoters({ members, before, storeOf, lost: [], ...changes });
   expect(chosen({})).toEqual(before);
   expect(chosen({ storeOf: () => undefined })).toEqual(before);
-  expect(chosen({ lost: [3] })).toEqual([decider('n1'), decider('n2'), decider('n4')]);
+  expect(chosen({ lost: [3] })).toEqual([voter('n1'), voter('n2'), voter('n4')]);
   const replaced = chosen({ storeOf: (node) => (node === 'n3' ? 33 : storeOf(node)) });
-  expect(replaced).toEqual([decider('n1'), decider('n2'), decider('n4')]);
+  expect(replaced).toEqual([voter('n1'), voter('n2'), voter('n4')]);
 });
 
 test('all members vote on map 2, whatever their store, and later the stores that the map names', () => {
@@ -58,12 +58,12 @@ test('all members vote on map 2, whatever their store, and later the stores that
   const later = electorateOf({
     present,
     change: undefined,
-    deciders: [decider('n1'), decider('n2'), decider('n3')],
+    deciders: [voter('n1'), voter('n2'), voter('n3')],
   });
   expect(later.needed).toBe(2);
   expect([1, 77].map((store) => mayVote(later, nodeId('n1'), store))).toEqual([true, false]);
   const alone = { present: { ...present, members: membersOf('n1a') }, change: undefined };
-  expect(mayVote(electorateOf({ ...alone, deciders: [decider('n1')] }), nodeId('n1'), 77)).toBe(true);
+  expect(mayVote(electorateOf({ ...alone, deciders: [voter('n1')] }), nodeId('n1'), 77)).toBe(true);
 });
 
 test('no two stores use the same ballot, and each later one is greater', () => {

@@ -8,7 +8,7 @@
 
 import { quorumOf } from '../../coordinator/consistency-level.ts';
 import type { NodeId } from '../../identity.ts';
-import { type ClusterMap, type Decider, type MapMember, membersOf } from '../cluster-map.ts';
+import { type ClusterMap, type VoterEntry, type MapMember, membersOf } from '../cluster-map.ts';
 
 export interface Voter {
   readonly node: NodeId;
@@ -27,11 +27,11 @@ export function electorateOf(
   present: Pick<ClusterMap, 'present' | 'change' | 'deciders'>,
   lost: readonly NodeId[] = [],
 ): Electorate {
-  const { deciders } = present;
+  const { deciders: voterIds } = present;
   const members = membersOf(present);
   // A single member may have moved to another disk, and nobody else could ever name its new store.
-  if (deciders.length > 0 && members.length > 1)
-    return { voters: deciders, needed: quorumOf(deciders.length) };
+  if (voterIds.length > 0 && members.length > 1)
+    return { voters: voterIds, needed: quorumOf(voterIds.length) };
   const { voters } = survivorsOf(present, lost);
   return { voters, needed: Math.max(voters.length, quorumOf(members.length)) };
 }
@@ -55,16 +55,16 @@ export function mayVote({ voters }: Electorate, node: NodeId, store: number): bo
 }
 
 /** An odd number, so that a majority survives as many failures as possible. */
-function deciderCount(members: number): number {
+function voterCount(members: number): number {
   if (members <= 2) return 1;
   return members <= 4 ? 3 : 5;
 }
 
-export interface DeciderChoice {
+export interface VoterChoice {
   /** The members that own keys under the new map. Members that join or leave do not decide. */
   readonly members: readonly MapMember[];
   /** The deciders of the former map. */
-  readonly before: readonly Decider[];
+  readonly before: readonly VoterEntry[];
   /** The replica id of a member's store. `undefined`: the member is down, and not known. */
   readonly storeOf: (node: NodeId) => number | undefined;
   /** Stores that may not decide. */
@@ -75,19 +75,19 @@ export interface DeciderChoice {
  * The deciders that a new map names, sorted by node. They are in different zones if possible, and those of the former map are
  * preferred.
  */
-export function chooseDeciders({ members, before, storeOf, lost }: DeciderChoice): readonly Decider[] {
-  const candidates: { readonly zone: string; readonly wasDecider: boolean; readonly decider: Decider }[] = [];
+export function chooseVoters({ members, before, storeOf, lost }: VoterChoice): readonly VoterEntry[] {
+  const candidates: { readonly zone: string; readonly wasVoter: boolean; readonly voter: VoterEntry }[] = [];
   for (const { id, zone } of members) {
     const former = before.find(({ node }) => node === id);
     const store = storeOf(id) ?? former?.store;
     if (store === undefined || lost.includes(store)) continue;
-    candidates.push({ zone, wasDecider: former?.store === store, decider: { node: id, store } });
+    candidates.push({ zone, wasVoter: former?.store === store, voter: { node: id, store } });
   }
   candidates.sort(
-    (a, b) => Number(b.wasDecider) - Number(a.wasDecider) || (a.decider.node < b.decider.node ? -1 : 1),
+    (a, b) => Number(b.wasVoter) - Number(a.wasVoter) || (a.voter.node < b.voter.node ? -1 : 1),
   );
   const chosen: typeof candidates = [];
-  const wanted = deciderCount(members.length);
+  const wanted = voterCount(members.length);
   while (chosen.length < wanted && chosen.length < candidates.length) {
     const left = candidates.filter((candidate) => !chosen.includes(candidate));
     const inNewZone = left.find(({ zone }) => chosen.every((other) => other.zone !== zone));
@@ -95,5 +95,5 @@ export function chooseDeciders({ members, before, storeOf, lost }: DeciderChoice
   }
   // An even number would only add one more that has to agree.
   if (chosen.length % 2 === 0) chosen.pop();
-  return chosen.map(({ decider }) => decider).sort((a, b) => (a.node < b.node ? -1 : 1));
+  return chosen.map(({ voter }) => voter).sort((a, b) => (a.node < b.node ? -1 : 1));
 }

@@ -8,7 +8,7 @@
 
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { compareBytes } from '../../../core/bytes.ts';
-import { damagedError } from '../engine-failure.ts';
+import { corruptError } from '../engine-failure.ts';
 
 const headerLength = 24;
 const metaMagic = 0xbeefc0de;
@@ -89,7 +89,7 @@ class BtreeCheck {
     const inTurn = difference === 1 && first.transaction % 2 === 0 && second.transaction % 2 === 1;
     const justMade = first.transaction === 0 && second.transaction === 0;
     if (first.pageLength !== second.pageLength || !(inTurn || justMade))
-      throw this.#damaged('the meta pages disagree');
+      throw this.#corrupt('the meta pages disagree');
     return first.transaction > second.transaction ? first : second;
   }
 
@@ -105,7 +105,7 @@ class BtreeCheck {
       page.readUInt16LE(headerLength + 28) === 8 && // MDB_INTEGERKEY, the free list's
       page.readUInt16LE(headerLength + 76) === 0 &&
       [4096, 8192, 16384, 32768, 65536].includes(pageLength);
-    if (!sound) throw this.#damaged(`meta page ${index} is unreadable`);
+    if (!sound) throw this.#corrupt(`meta page ${index} is unreadable`);
     return {
       pageLength,
       free: this.#tree(page, headerLength + 24),
@@ -160,18 +160,18 @@ class BtreeCheck {
         if (key !== undefined && !isLeast) {
           const before = index > 0 && !(index === 1 && !isLeaf) ? nodes[index - 1]?.key : undefined;
           if (before !== undefined && compare(before, key) >= 0)
-            throw this.#damaged(`keys out of order in page ${number}`);
+            throw this.#corrupt(`keys out of order in page ${number}`);
           if (lower !== undefined && compare(key, lower) < 0)
-            throw this.#damaged(`a key in page ${number} is too small`);
+            throw this.#corrupt(`a key in page ${number} is too small`);
           if (upper !== undefined && compare(key, upper) >= 0)
-            throw this.#damaged(`a key in page ${number} is too great`);
+            throw this.#corrupt(`a key in page ${number} is too great`);
         }
         if (!isLeaf) {
           page(node.child, depth + 1, key, nodes[index + 1]?.key ?? upper);
           return;
         }
         if (previous !== undefined && compare(previous, node.key) >= 0) {
-          throw this.#damaged(`keys out of order in page ${number}`);
+          throw this.#corrupt(`keys out of order in page ${number}`);
         }
         previous = node.key;
         entries++;
@@ -186,7 +186,7 @@ class BtreeCheck {
     };
 
     if ((tree.root === noRoot) !== (tree.depth === 0) || tree.depth > depthMax) {
-      throw this.#damaged(`the ${name} tree has no root`);
+      throw this.#corrupt(`the ${name} tree has no root`);
     }
     if (tree.root !== noRoot) page(tree.root, 1, undefined, undefined);
     if (
@@ -195,7 +195,7 @@ class BtreeCheck {
       overflowPages !== tree.overflowPages ||
       entries !== tree.entries
     ) {
-      throw this.#damaged(`the ${name} tree has not the pages and entries that it counts`);
+      throw this.#corrupt(`the ${name} tree has not the pages and entries that it counts`);
     }
   }
 
@@ -211,13 +211,13 @@ class BtreeCheck {
       pointersLength >= (isLeaf ? 2 : 4) &&
       pointersLength <= upper &&
       upper <= pageLength - headerLength;
-    if (!sound) throw this.#damaged(`page ${number} is unreadable`);
+    if (!sound) throw this.#corrupt(`page ${number} is unreadable`);
     const nodes: Node[] = [];
     let filled = 0;
     for (let at = headerLength; at < headerLength + pointersLength; at += 2) {
       const start = bytes.readUInt16LE(at) + headerLength;
       if (start < upper + headerLength || start + nodeHeaderLength > pageLength || start % 2 !== 0) {
-        throw this.#damaged(`page ${number} has an entry outside of it`);
+        throw this.#corrupt(`page ${number} has an entry outside of it`);
       }
       const low = bytes.readUInt16LE(start) + bytes.readUInt16LE(start + 2) * 0x1_0000;
       const flags = bytes.readUInt16LE(start + 4);
@@ -226,7 +226,7 @@ class BtreeCheck {
       const storedLength = isLeaf ? (overflow ? bigDataLength : low) : 0;
       const end = keyEnd + storedLength;
       if (end > pageLength || (isLeaf && flags !== 0 && !overflow)) {
-        throw this.#damaged(`page ${number} has an unreadable entry`);
+        throw this.#corrupt(`page ${number} has an unreadable entry`);
       }
       filled += end - start + ((end - start) % 2);
       nodes.push({
@@ -239,10 +239,10 @@ class BtreeCheck {
           : undefined,
       });
       const last = nodes.at(-1) as Node;
-      if (last.child > lastPage) throw this.#damaged(`page ${number} leads behind the last page`);
+      if (last.child > lastPage) throw this.#corrupt(`page ${number} leads behind the last page`);
     }
     if (filled !== pageLength - headerLength - upper)
-      throw this.#damaged(`the entries of page ${number} overlap`);
+      throw this.#corrupt(`the entries of page ${number} overlap`);
     return { nodes };
   }
 
@@ -250,7 +250,7 @@ class BtreeCheck {
     const { pageLength, lastPage } = this.#meta;
     // More pages than needed are correct, because a shorter value may have replaced a longer one in place.
     if (first + count - 1 > lastPage || count * pageLength < headerLength + length) {
-      throw this.#damaged(`page ${from} has a large value of the wrong length`);
+      throw this.#corrupt(`page ${from} has a large value of the wrong length`);
     }
     for (let page = first; page < first + count; page++) this.#use(page);
     const bytes = this.#read(first * pageLength, headerLength + length);
@@ -258,7 +258,7 @@ class BtreeCheck {
       this.#integer(bytes, 0) === first &&
       bytes.readUInt16LE(18) === pageFlags.overflow &&
       bytes.readUInt32LE(20) === count;
-    if (!sound) throw this.#damaged(`page ${first} is no large value`);
+    if (!sound) throw this.#corrupt(`page ${first} is no large value`);
     return bytes.subarray(headerLength);
   }
 
@@ -266,7 +266,7 @@ class BtreeCheck {
   #useFreeList(list: Buffer): void {
     const count = list.length >= 8 ? list.readBigInt64LE(0) : -1n;
     if (count < 0n || count > BigInt(list.length / 8 - 1))
-      throw this.#damaged('the list of free pages is unreadable');
+      throw this.#corrupt('the list of free pages is unreadable');
     let run = 1;
     for (let index = 1; index <= Number(count); index++) {
       const entry = Number(list.readBigInt64LE(index * 8));
@@ -281,10 +281,10 @@ class BtreeCheck {
 
   #use(page: number): void {
     if (!(page >= 0 && page <= this.#meta.lastPage))
-      throw this.#damaged(`page ${page} lies behind the last page`);
+      throw this.#corrupt(`page ${page} lies behind the last page`);
     const mask = 1 << (page & 7);
     const byte = this.#used[page >> 3] as number;
-    if (byte & mask) throw this.#damaged(`page ${page} is used twice`);
+    if (byte & mask) throw this.#corrupt(`page ${page} is used twice`);
     this.#used[page >> 3] = byte | mask;
   }
 
@@ -293,7 +293,7 @@ class BtreeCheck {
     let filled = 0;
     while (filled < length) {
       const got = readSync(this.#file, bytes, filled, length - filled, offset + filled);
-      if (got === 0) throw this.#damaged('it ends before its last page');
+      if (got === 0) throw this.#corrupt('it ends before its last page');
       filled += got;
     }
     return bytes;
@@ -301,12 +301,12 @@ class BtreeCheck {
 
   #integer(bytes: Buffer, at: number): number {
     const value = bytes.readUInt32LE(at) + bytes.readUInt32LE(at + 4) * 0x1_0000_0000;
-    if (value > Number.MAX_SAFE_INTEGER) throw this.#damaged('a number is out of bounds');
+    if (value > Number.MAX_SAFE_INTEGER) throw this.#corrupt('a number is out of bounds');
     return value;
   }
 
-  #damaged(detail: string): Error {
-    return damagedError(this.#path, detail);
+  #corrupt(detail: string): Error {
+    return corruptError(this.#path, detail);
   }
 }
 

@@ -5,10 +5,10 @@
 
 import { readdir, readFile, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
-import { damagedError } from '../engine-failure.ts';
+import { corruptError } from '../engine-failure.ts';
 import { readLog } from './lsm-log.ts';
 import { liveFilesIn } from './lsm-manifest.ts';
-import { tableDamage } from './lsm-table.ts';
+import { tableCorruption } from './lsm-table.ts';
 
 /**
  * Throws EngineError `damaged` with the name of the file if something is missing or unreadable. With `tables`, every table block is
@@ -23,17 +23,17 @@ export async function checkLsmFiles(
   if (!names.has('CURRENT')) {
     // LevelDB would create an empty store over them. (A store whose creation was interrupted has neither.)
     const data = [...names].find((name) => /\.(log|ldb|sst)$/.test(name));
-    if (data !== undefined) throw damagedError(folder, `it has ${data} but no file CURRENT`);
+    if (data !== undefined) throw corruptError(folder, `it has ${data} but no file CURRENT`);
     return { tailDropped: false };
   }
   const current = /^(MANIFEST-\d+)\n$/.exec(await readFile(join(folder, 'CURRENT'), 'latin1'))?.[1];
   if (current === undefined || !names.has(current))
-    throw damagedError(folder, 'CURRENT names no manifest that is there');
+    throw corruptError(folder, 'CURRENT names no manifest that is there');
 
   const manifest = readLog(await readFile(join(folder, current)));
   const live =
     manifest.state === 'damaged' || manifest.state === 'holed' ? undefined : liveFilesIn(manifest.entries);
-  if (live === undefined) throw damagedError(folder, `${current} has unreadable entries`);
+  if (live === undefined) throw corruptError(folder, `${current} has unreadable entries`);
 
   // A log is deleted only after the manifest has named its successor, so the log that it names always exists. If the end of the
   // manifest is torn, this tells a crash during an append (the log is still there) from a lost entry (the log is gone).
@@ -41,13 +41,13 @@ export async function checkLsmFiles(
     (name) => name.endsWith('.log') && Number.parseInt(name, 10) >= live.logNumber,
   );
   if (!logNames.some((name) => Number.parseInt(name, 10) === live.logNumber)) {
-    throw damagedError(folder, `the log ${live.logNumber} that ${current} names is missing`);
+    throw corruptError(folder, `the log ${live.logNumber} that ${current} names is missing`);
   }
   let tailDropped = manifest.state === 'torn';
   for (const name of logNames) {
     const { state, end } = readLog(await readFile(join(folder, name)));
     if (state === 'damaged')
-      throw damagedError(join(folder, name), 'entries in the midst of the log are unreadable');
+      throw corruptError(join(folder, name), 'entries in the midst of the log are unreadable');
     // LevelDB would apply the entries behind the hole, without those that were in it.
     if (state === 'holed') await truncate(join(folder, name), end);
     tailDropped ||= state !== 'whole';
@@ -57,12 +57,12 @@ export async function checkLsmFiles(
     const name = [`${String(number).padStart(6, '0')}.ldb`, `${String(number).padStart(6, '0')}.sst`].find(
       (file) => names.has(file),
     );
-    if (name === undefined) throw damagedError(folder, `table ${number} is missing`);
+    if (name === undefined) throw corruptError(folder, `table ${number} is missing`);
     if (!options.tables) continue;
     const table = await readFile(join(folder, name));
-    const damage =
-      table.length === bytes ? tableDamage(table) : `${table.length} bytes long instead of ${bytes}`;
-    if (damage !== undefined) throw damagedError(join(folder, name), damage);
+    const corruption =
+      table.length === bytes ? tableCorruption(table) : `${table.length} bytes long instead of ${bytes}`;
+    if (corruption !== undefined) throw corruptError(join(folder, name), corruption);
   }
   return { tailDropped };
 }

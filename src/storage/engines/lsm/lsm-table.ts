@@ -18,7 +18,7 @@ const magic = [0x57, 0xfb, 0x80, 0x8b, 0x24, 0x75, 0x47, 0xdb];
 const trailerLength = 5;
 
 /** What is wrong with the table. `undefined`: nothing. */
-export function tableDamage(bytes: Uint8Array): string | undefined {
+export function tableCorruption(bytes: Uint8Array): string | undefined {
   if (bytes.length < footerLength) return 'too short for a footer';
   const footer = bytes.subarray(bytes.length - footerLength);
   if (magic.some((byte, index) => footer[footerLength - 8 + index] !== byte)) return 'no footer at its end';
