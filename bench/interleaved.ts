@@ -1,10 +1,10 @@
 /** Measures some loads in turn, some rounds of all of them, so that what disturbs the machine disturbs all alike. */
 
-import type { Cluster } from './targets/cluster.ts';
 import { fill, type LoadFigures, type LoadSpec, type LoadTimes, load } from './commands/load.ts';
 import { type LoadMedian, loadMedian } from './report/median.ts';
-import { type ResultKind, type Session, type SystemName, say, systemNames, tell } from './session.ts';
 import { columnTable } from './report/table.ts';
+import { type ResultKind, type Session, type SystemName, say, systemNames, tell } from './session.ts';
+import type { Cluster } from './targets/cluster.ts';
 
 /** One line of a table. */
 export interface LoadRow {

@@ -3,10 +3,8 @@
 import { tmpdir } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { untaggedReleases } from '../tools/releases.ts';
-import { prepareCassandra } from './targets/cassandra-jars.ts';
 import { type ClientName, clientNames, runClients } from './commands/clients.ts';
 import { type CompareOptions, runCompare, runProfile } from './commands/compare.ts';
-import { runCounters } from './profiling/counters.ts';
 import { runEarlier } from './commands/earlier.ts';
 import { runExplain } from './commands/explain.ts';
 import { runHotKey } from './commands/hot-key.ts';
@@ -17,14 +15,16 @@ import { runNodes } from './commands/nodes.ts';
 import { runOverload } from './commands/overload.ts';
 import { type PeersOptions, runCassandra, runPeers } from './commands/peers.ts';
 import { runRatios } from './commands/ratios.ts';
-import { renderReport, runReport } from './report/report.ts';
 import { runScale } from './commands/scale.ts';
 import { runScan } from './commands/scan.ts';
-import { type Session, type SessionOptions, withSession } from './session.ts';
 import { runSizes } from './commands/sizes.ts';
 import { runSteady } from './commands/steady.ts';
 import { runWatch } from './commands/watch.ts';
 import { runYcsb } from './commands/ycsb-run.ts';
+import { runCounters } from './profiling/counters.ts';
+import { renderReport, runReport } from './report/report.ts';
+import { type Session, type SessionOptions, withSession } from './session.ts';
+import { prepareCassandra } from './targets/cassandra-jars.ts';
 
 const wrongUsage = 2;
 

@@ -1,15 +1,15 @@
 /** Runs one row once: prepares the keys, looks at the answers, loads the servers, and takes their CPU time meanwhile. */
 
 import { Durability } from '../src/gen/kindred/v1/types.ts';
-import type { Cluster } from './targets/cluster.ts';
-import { cpuPerSecond } from './profiling/cpu-time.ts';
-import { startDriver } from './load/driver.ts';
 import { fill } from './commands/load.ts';
+import { startDriver } from './load/driver.ts';
 import type { LoadJob } from './load/load-job.ts';
-import { epochMs, type Samples, type Window } from './measurement.ts';
-import type { PipelineRow, Row, UnaryRow } from './report/rows.ts';
 import type { UnaryClients } from './load/unary-call.ts';
-import { BusyError, type Worker, runH2load } from './load/unary-driver.ts';
+import { BusyError, runH2load, type Worker } from './load/unary-driver.ts';
+import { epochMs, type Samples, type Window } from './measurement.ts';
+import { cpuPerSecond } from './profiling/cpu-time.ts';
+import type { PipelineRow, Row, UnaryRow } from './report/rows.ts';
+import type { Cluster } from './targets/cluster.ts';
 
 export interface MeasureDependencies {
   readonly clients: UnaryClients;

@@ -8,6 +8,9 @@ import { readdirSync, rmSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { h2loadVersion } from './load/unary-driver.ts';
+import { warmUp } from './load/warm-up.ts';
+import { lookAtMachine, type Machine } from './machine.ts';
 import { cassandraVersion } from './targets/cassandra-jars.ts';
 import { type Cluster, stopCluster } from './targets/cluster.ts';
 import { startBareStore } from './targets/cluster-bare-store.ts';
@@ -15,10 +18,7 @@ import { startCassandra } from './targets/cluster-cassandra.ts';
 import { etcdVersion, startEtcd } from './targets/cluster-etcd.ts';
 import { startKindred } from './targets/cluster-kindred.ts';
 import { redisVersion, startRedis } from './targets/cluster-redis.ts';
-import { lookAtMachine, type Machine } from './machine.ts';
 import { startNoOp } from './targets/no-op.ts';
-import { h2loadVersion } from './load/unary-driver.ts';
-import { warmUp } from './load/warm-up.ts';
 
 /**
  * Systems under test. `kindred` has the engine of the session, `kindred-lsm` and `kindred-btree` always that one. `kindred-linearizable` has

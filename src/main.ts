@@ -3,9 +3,9 @@
 /** `kindred`: hands the command line to `src/cli` and ends with its exit code. */
 
 import { commandLineBytes } from './cli/output/argument-text.ts';
+import { processTerminal } from './cli/output/terminal.ts';
 import { watchOutput } from './cli/process-end.ts';
 import { runKindred } from './cli/program.ts';
-import { processTerminal } from './cli/output/terminal.ts';
 import { softwareVersion } from './config/software-version.ts';
 
 const exit = watchOutput();

@@ -7,8 +7,8 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { median } from '../report/median.ts';
-import { type Session, say, tell } from '../session.ts';
 import { columnTable } from '../report/table.ts';
+import { type Session, say, tell } from '../session.ts';
 
 export const clientNames = ['typescript', 'python', 'python-asyncio', 'go', 'java', 'rust'] as const;
 export type ClientName = (typeof clientNames)[number];

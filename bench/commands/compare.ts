@@ -5,14 +5,14 @@
 
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Cluster } from '../targets/cluster.ts';
-import { startKindred } from '../targets/cluster-kindred.ts';
+import { UnaryClients } from '../load/unary-call.ts';
 import { type Measurement, type MeasureOptions, measure } from '../measure.ts';
 import { profileText } from '../profiling/profile.ts';
 import { allRows, quorumPutThroughOneName, type Row } from '../report/rows.ts';
-import { type Session, say, tell } from '../session.ts';
 import { costText, mediansOf, type RowResult, tableText } from '../report/table.ts';
-import { UnaryClients } from '../load/unary-call.ts';
+import { type Session, say, tell } from '../session.ts';
+import type { Cluster } from '../targets/cluster.ts';
+import { startKindred } from '../targets/cluster-kindred.ts';
 
 /** Before the first round each Kindred row runs so long, unmeasured: its code is not compiled yet, and etcd's is. */
 const prime = { warmUpMs: 200, windowMs: 800 };
@@ -126,7 +126,12 @@ function runner(session: Session, options: CompareOptions): Runner {
   const { lanes: workers, streams } = options;
   return Object.assign(
     (row: Row, cluster: Cluster, { warmUpMs, windowMs }: { warmUpMs: number; windowMs: number }) =>
-      measure(row, cluster, { clients, directory }, { lanes: workers, streams, unaryDriver, warmUpMs, windowMs }),
+      measure(
+        row,
+        cluster,
+        { clients, directory },
+        { lanes: workers, streams, unaryDriver, warmUpMs, windowMs },
+      ),
     { close: () => clients.close() },
   );
 }

@@ -3,14 +3,14 @@
 import { join } from 'node:path';
 import { runCommand } from '../../tools/command.ts';
 import { checkoutOfRelease } from '../../tools/releases.ts';
+import { fillOnce, type InterleavedOptions } from '../interleaved.ts';
+import { median } from '../report/median.ts';
+import { columnTable } from '../report/table.ts';
+import { type Session, say, tell } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
 import { hotKeyLoad } from './hot-key.ts';
-import { fillOnce, type InterleavedOptions } from '../interleaved.ts';
 import { type LoadFigures, type LoadSpec, load, plainLoad } from './load.ts';
-import { median } from '../report/median.ts';
-import { type Session, say, tell } from '../session.ts';
-import { columnTable } from '../report/table.ts';
 
 export interface EarlierOptions extends InterleavedOptions {
   readonly commits: readonly string[];

@@ -5,13 +5,9 @@
 
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { levelLogs, loadBusyNodes } from '../profiling/busy-nodes.ts';
-import { startKindred } from '../targets/cluster-kindred.ts';
-import { busyShare, peakOf, type Series, unaryGet, unaryPut } from './latency.ts';
-import { type LoadFigures, type LoadTimes, load } from './load.ts';
 import { epochMs } from '../measurement.ts';
+import { levelLogs, loadBusyNodes } from '../profiling/busy-nodes.ts';
 import { historyOf, type NodeRecord, tableWrites } from '../profiling/node-record.ts';
-import { type Session, say } from '../session.ts';
 import {
   type CauseShare,
   causesOf,
@@ -21,6 +17,10 @@ import {
   stallsIn,
 } from '../profiling/slow-causes.ts';
 import { columnTable } from '../report/table.ts';
+import { type Session, say } from '../session.ts';
+import { startKindred } from '../targets/cluster-kindred.ts';
+import { busyShare, peakOf, type Series, unaryGet, unaryPut } from './latency.ts';
+import { type LoadFigures, type LoadTimes, load } from './load.ts';
 
 export interface ExplainOptions extends LoadTimes {
   /** Without other work the nodes show what their clients alone make them wait for. */

@@ -4,9 +4,9 @@
  */
 
 import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
-import { type LoadSpec, load, plainLoad } from './load.ts';
 import { median } from '../report/median.ts';
 import { type Session, say } from '../session.ts';
+import { type LoadSpec, load, plainLoad } from './load.ts';
 
 const hot = 'get QUORUM, one key, 1,000 at a time';
 const all = 'get QUORUM, all keys, 1,000 at a time';

@@ -5,12 +5,12 @@
 
 import { join } from 'node:path';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { compactions, loadBusyNodes } from '../profiling/busy-nodes.ts';
-import type { Cluster } from '../targets/cluster.ts';
 import { fillOnce } from '../interleaved.ts';
-import { type LoadFigures, type LoadSpec, type LoadTimes, load, plainLoad } from './load.ts';
-import { type Session, type SystemName, say, tell } from '../session.ts';
+import { compactions, loadBusyNodes } from '../profiling/busy-nodes.ts';
 import { columnTable } from '../report/table.ts';
+import { type Session, type SystemName, say, tell } from '../session.ts';
+import type { Cluster } from '../targets/cluster.ts';
+import { type LoadFigures, type LoadSpec, type LoadTimes, load, plainLoad } from './load.ts';
 
 export interface LatencyOptions extends LoadTimes {
   /** Of the peak. */

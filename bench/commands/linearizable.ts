@@ -1,8 +1,8 @@
 /** `bench linearizable`: what linearizable buckets do beside etcd, and how many increments a second one counter of theirs takes. */
 
 import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
-import { type LoadSpec, plainLoad } from './load.ts';
 import { linearizableBucket, type Session, say } from '../session.ts';
+import { type LoadSpec, plainLoad } from './load.ts';
 
 const put = 'put';
 const putToLeader = 'put, sent to the leader';

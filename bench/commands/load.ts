@@ -1,11 +1,11 @@
 /** Runs one load of our own generator against a cluster, with the CPU time and the memory of the servers meanwhile. */
 
 import { ConsistencyLevel, Durability } from '../../src/gen/kindred/v1/types.ts';
-import type { Cluster } from '../targets/cluster.ts';
-import { cpuPerSecond } from '../profiling/cpu-time.ts';
 import { type Driver, startDriver } from '../load/driver.ts';
 import { type LoadJob, type LoadSamples, txnOperations } from '../load/load-job.ts';
 import { epochMs } from '../measurement.ts';
+import { cpuPerSecond } from '../profiling/cpu-time.ts';
+import type { Cluster } from '../targets/cluster.ts';
 
 export type LoadSpec = Omit<LoadJob, 'kind' | 'endpoints'>;
 

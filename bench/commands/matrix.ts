@@ -11,8 +11,8 @@ import {
   type LoadRow,
   type LoadRowResult,
 } from '../interleaved.ts';
-import { plainLoad } from './load.ts';
 import type { Session } from '../session.ts';
+import { plainLoad } from './load.ts';
 
 export interface MatrixOptions extends InterleavedOptions {
   readonly valueBytes: readonly number[];

@@ -5,14 +5,14 @@
 
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startKindred } from '../targets/cluster-kindred.ts';
-import { cpuPerSecond } from '../profiling/cpu-time.ts';
 import { fillOnce } from '../interleaved.ts';
-import { type LoadSpec, load, plainLoad } from './load.ts';
 import { epochMs } from '../measurement.ts';
+import { cpuPerSecond } from '../profiling/cpu-time.ts';
 import { median } from '../report/median.ts';
-import { type Session, say, tell } from '../session.ts';
 import { columnTable } from '../report/table.ts';
+import { type Session, say, tell } from '../session.ts';
+import { startKindred } from '../targets/cluster-kindred.ts';
+import { type LoadSpec, load, plainLoad } from './load.ts';
 
 export interface NodesOptions {
   readonly counts: readonly number[];

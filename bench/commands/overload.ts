@@ -4,15 +4,15 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Cluster } from '../targets/cluster.ts';
-import { startDriver } from '../load/driver.ts';
 import { fillOnce } from '../interleaved.ts';
-import { type LoadSpec, type LoadTimes, load, plainLoad, residentBytes } from './load.ts';
+import { startDriver } from '../load/driver.ts';
 import { openWorker } from '../load/load-generator.ts';
 import type { LoadSecond } from '../load/load-job.ts';
 import { epochMs } from '../measurement.ts';
-import { type Session, say, tell } from '../session.ts';
 import { columnTable } from '../report/table.ts';
+import { type Session, say, tell } from '../session.ts';
+import type { Cluster } from '../targets/cluster.ts';
+import { type LoadSpec, type LoadTimes, load, plainLoad, residentBytes } from './load.ts';
 
 export interface OverloadOptions {
   /** How many times the peak. */

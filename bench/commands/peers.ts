@@ -7,8 +7,8 @@
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
-import { type LoadSpec, plainLoad } from './load.ts';
 import type { ResultKind, Session, SystemName } from '../session.ts';
+import { type LoadSpec, plainLoad } from './load.ts';
 
 /** Enough for etcd's best: more in flight only waits. Kindred takes 1,024 on a stream. */
 const pipelineInFlight = 512;

@@ -6,12 +6,12 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import type { Cluster } from '../targets/cluster.ts';
 import { fillOnce, type InterleavedOptions } from '../interleaved.ts';
-import { type LoadFigures, type LoadSpec, load, plainLoad } from './load.ts';
 import { median } from '../report/median.ts';
-import { type Session, say, tell } from '../session.ts';
 import { columnTable } from '../report/table.ts';
+import { type Session, say, tell } from '../session.ts';
+import type { Cluster } from '../targets/cluster.ts';
+import { type LoadFigures, type LoadSpec, load, plainLoad } from './load.ts';
 
 /** `cpu get ONE` and such: higher is better, and 1 is the floor. */
 export type Ratios = Readonly<Record<string, number>>;

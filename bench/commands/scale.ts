@@ -2,12 +2,12 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { columnTable } from '../report/table.ts';
+import { type Session, say, tell } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
-import { fill, type LoadSpec, load, plainLoad } from './load.ts';
 import type { Memory } from '../targets/server-process.ts';
-import { type Session, say, tell } from '../session.ts';
-import { columnTable } from '../report/table.ts';
+import { fill, type LoadSpec, load, plainLoad } from './load.ts';
 
 export interface ScaleOptions {
   readonly keys: number;

@@ -13,12 +13,12 @@ import {
 } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel as Level } from '../../src/gen/kindred/v1/types.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
-import type { Cluster } from '../targets/cluster.ts';
 import { fillOnce } from '../interleaved.ts';
-import { type LoadSpec, type LoadTimes, load, plainLoad } from './load.ts';
 import { median } from '../report/median.ts';
-import { type Session, say, tell } from '../session.ts';
 import { columnTable } from '../report/table.ts';
+import { type Session, say, tell } from '../session.ts';
+import type { Cluster } from '../targets/cluster.ts';
+import { type LoadSpec, type LoadTimes, load, plainLoad } from './load.ts';
 
 export interface ScanOptions extends LoadTimes {
   readonly rounds: number;

@@ -7,9 +7,9 @@ import {
   type LoadRow,
   type LoadRowResult,
 } from '../interleaved.ts';
+import type { Session } from '../session.ts';
 import { plainLoad } from './load.ts';
 import { keysOfSize, sizeText } from './matrix.ts';
-import type { Session } from '../session.ts';
 
 export interface SizesOptions extends InterleavedOptions {
   readonly valueBytes: readonly number[];

@@ -4,9 +4,11 @@
  */
 
 import { join } from 'node:path';
-import { compactions, loadBusyNodes } from '../profiling/busy-nodes.ts';
-import type { Cluster } from '../targets/cluster.ts';
 import { conclude, type InterleavedOptions, type LoadRowResult } from '../interleaved.ts';
+import { compactions, loadBusyNodes } from '../profiling/busy-nodes.ts';
+import { loadMedian } from '../report/median.ts';
+import { type Session, say, tell } from '../session.ts';
+import type { Cluster } from '../targets/cluster.ts';
 import {
   busyShare,
   etcdGet,
@@ -18,8 +20,6 @@ import {
   unaryPut,
 } from './latency.ts';
 import { type LoadFigures, type LoadSpec, load } from './load.ts';
-import { loadMedian } from '../report/median.ts';
-import { type Session, say, tell } from '../session.ts';
 
 /** The p99 of busy nodes, in units of that of quiet ones. */
 const busyTimesMax = 3;

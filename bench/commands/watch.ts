@@ -7,15 +7,15 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, type ClientReadableStream, credentials } from '@grpc/grpc-js';
 import { WatchRequest, WatchResponse } from '../../src/gen/kindred/v1/watch.ts';
-import type { Cluster } from '../targets/cluster.ts';
-import { startKindred } from '../targets/cluster-kindred.ts';
 import type { InterleavedOptions } from '../interleaved.ts';
 import { fillOnce } from '../interleaved.ts';
-import { type LoadSpec, load, plainLoad, residentBytes } from './load.ts';
-import { median } from '../report/median.ts';
 import { kindredPut } from '../load/requests.ts';
-import { type Session, say, tell } from '../session.ts';
+import { median } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
+import { type Session, say, tell } from '../session.ts';
+import type { Cluster } from '../targets/cluster.ts';
+import { startKindred } from '../targets/cluster-kindred.ts';
+import { type LoadSpec, load, plainLoad, residentBytes } from './load.ts';
 
 interface WatchResults {
   readonly options: InterleavedOptions;

@@ -1,8 +1,8 @@
 /** `bench ycsb`: the workloads A, B, C, D and F, unary, on Kindred at QUORUM and on etcd with linearizable reads. */
 
 import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
-import { plainLoad } from './load.ts';
 import type { Session } from '../session.ts';
+import { plainLoad } from './load.ts';
 import { type YcsbName, ycsb } from './ycsb.ts';
 
 export interface YcsbOptions extends InterleavedOptions {

@@ -5,11 +5,11 @@
 
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import { PutRequest, PutResponse } from '../../src/gen/kindred/v1/kv.ts';
-import type { Worker } from './worker.ts';
 import type { LoadJob } from './load-job.ts';
 import { keyName } from './request-template.ts';
 import { etcdGet, etcdPut, kindredPutPath, randomValue, type UnaryRequest } from './requests.ts';
 import { UnaryClients } from './unary-call.ts';
+import type { Worker } from './worker.ts';
 
 interface Attempt {
   readonly isApplied: boolean;

@@ -3,9 +3,9 @@
  * hears what was seen; then the process ends. It ends when its parent does.
  */
 
+import type { Window } from '../measurement.ts';
 import { prepareLoad } from './load-generator.ts';
 import type { LoadJob } from './load-job.ts';
-import type { Window } from '../measurement.ts';
 import { prepareUnary, type UnaryJob } from './unary-client.ts';
 
 async function work(job: LoadJob | UnaryJob): Promise<void> {

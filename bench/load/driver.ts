@@ -2,9 +2,9 @@
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
+import type { Samples, Window } from '../measurement.ts';
 import { endWithThisProcess } from '../targets/child-processes.ts';
 import type { LoadJob, LoadSamples } from './load-job.ts';
-import type { Samples, Window } from '../measurement.ts';
 import type { UnaryJob } from './unary-client.ts';
 
 const driverPath = join(import.meta.dirname, 'driver-process.ts');

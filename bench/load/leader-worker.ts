@@ -8,11 +8,11 @@ import { createChannel, createClient } from 'nice-grpc';
 import { PlacementTable } from '../../clients/typescript/src/routing.ts';
 import { TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
 import { Http2Connection } from './http2-connection.ts';
-import type { Worker } from './worker.ts';
 import type { LoadJob } from './load-job.ts';
 import { keyName } from './request-template.ts';
 import { grpcFrame } from './requests.ts';
 import { openUnaryWorker } from './unary-worker.ts';
+import type { Worker } from './worker.ts';
 
 /** Which of the endpoints leads a key. */
 export type LeaderOf = (key: number) => number;

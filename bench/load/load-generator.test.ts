@@ -2,8 +2,8 @@ import { createServer, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { expect, test } from 'vitest';
 import { plainLoad } from '../commands/load.ts';
-import { prepareLoad } from './load-generator.ts';
 import { epochMs } from '../measurement.ts';
+import { prepareLoad } from './load-generator.ts';
 
 test('a stall of the server is in the latencies of all operations that were due meanwhile', async () => {
   // Answers at once, but for one stall of 400 ms, in which it answers nothing.

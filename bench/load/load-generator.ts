@@ -5,17 +5,17 @@
  */
 
 import { LatencyHistogram } from '../../src/cli/client/load-run.ts';
+import { kindChooser, type OperationKind } from '../commands/ycsb.ts';
+import { epochMs, type Window } from '../measurement.ts';
+import type { SlowRequest } from '../profiling/slow-causes.ts';
 import { openCompareAndSetWorker } from './compare-and-set-worker.ts';
 import { type KeyChooser, keyChooser, seededRandom } from './key-chooser.ts';
-import type { Worker } from './worker.ts';
 import { leaderOf, openLeaderWorker } from './leader-worker.ts';
 import { type LoadJob, type LoadSamples, type LoadSecond, txnOperations } from './load-job.ts';
-import { epochMs, type Window } from '../measurement.ts';
 import { openPipelineWorker } from './pipeline-worker.ts';
 import { openRedisWorker } from './redis-worker.ts';
-import type { SlowRequest } from '../profiling/slow-causes.ts';
 import { openUnaryWorker } from './unary-worker.ts';
-import { kindChooser, type OperationKind } from '../commands/ycsb.ts';
+import type { Worker } from './worker.ts';
 
 /** Answers that come later than this after the end of the load count as failures. */
 const responseMsMax = 15_000;

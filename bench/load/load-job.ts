@@ -1,9 +1,9 @@
 /** What a load generator is told, and what it tells: both cross a process boundary. */
 
 import type { ConsistencyLevel, Durability } from '../../src/gen/kindred/v1/types.ts';
+import type { Mix, OperationKind } from '../commands/ycsb.ts';
 import type { Samples } from '../measurement.ts';
 import type { SlowRequest } from '../profiling/slow-causes.ts';
-import type { Mix, OperationKind } from '../commands/ycsb.ts';
 
 /** Which interface of which system the load goes to. */
 export type Target =

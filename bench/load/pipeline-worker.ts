@@ -6,10 +6,18 @@
 import { ItemStatus } from '../../src/gen/kindred/v1/types.ts';
 import type { HeaderFields } from './hpack-static.ts';
 import { Http2Connection } from './http2-connection.ts';
-import { contextOf, type Done, type Worker, nothingFound, varint, varintBytes, writeVarint } from './worker.ts';
 import type { LoadJob } from './load-job.ts';
 import type { RequestTemplate } from './request-template.ts';
 import { templatesOf } from './templates.ts';
+import {
+  contextOf,
+  type Done,
+  nothingFound,
+  varint,
+  varintBytes,
+  type Worker,
+  writeVarint,
+} from './worker.ts';
 
 // Fields of kindred.v1: PipelineRequest.operations, Operation.id, .get, .put and .update, PutRequest.context.
 const operationsTag = (1 << 3) | 2;
@@ -105,7 +113,11 @@ class PipelineWorker implements Worker {
     context?: Buffer,
   ): void {
     const id = this.#nextId++;
-    this.#pending.set(id, { done, answered: responded, responseBytesMin: tag === getTag ? this.#valueBytes : 0 });
+    this.#pending.set(id, {
+      done,
+      answered: responded,
+      responseBytesMin: tag === getTag ? this.#valueBytes : 0,
+    });
     const contextBytes = context === undefined ? 0 : 1 + varintBytes(context.length) + context.length;
     const requestBytes = template.bytes + contextBytes;
     const operationBytes = 2 + varintBytes(id) + varintBytes(requestBytes) + requestBytes;

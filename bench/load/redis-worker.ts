@@ -1,10 +1,10 @@
 /** A lane to Redis: SET and GET in RESP, pipelined as Redis means it; answers come in the order of the commands. */
 
 import { connect, type Socket } from 'node:net';
-import { type Done, type Worker, nothingFound } from './worker.ts';
 import type { LoadJob } from './load-job.ts';
 import { keyPlaceholder, RequestTemplate } from './request-template.ts';
 import { randomValue } from './requests.ts';
+import { type Done, nothingFound, type Worker } from './worker.ts';
 
 const inFlightMax = 100_000;
 const carriageReturn = 13;

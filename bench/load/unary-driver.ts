@@ -10,8 +10,8 @@ import { execFile } from 'node:child_process';
 import { open, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { endWithThisProcess } from '../targets/child-processes.ts';
 import { epochMs, Recorder, type Samples, type Window } from '../measurement.ts';
+import { endWithThisProcess } from '../targets/child-processes.ts';
 import { grpcFrame, type UnaryRequest } from './requests.ts';
 
 /** One connection. */

@@ -1,14 +1,14 @@
 /** A lane of unary gRPC calls, of Kindred or of etcd. */
 
+import type { OperationKind } from '../commands/ycsb.ts';
+import { noOpPath } from '../targets/no-op.ts';
 import type { HeaderFields } from './hpack-static.ts';
 import { Http2Connection, type StreamListener } from './http2-connection.ts';
-import { contextOf, type Done, type Worker, nothingFound, varintBytes, writeVarint } from './worker.ts';
 import { type LoadJob, txnOperations } from './load-job.ts';
-import { noOpPath } from '../targets/no-op.ts';
 import { RequestTemplate } from './request-template.ts';
 import { etcdTxnOperation, type UnaryRequest } from './requests.ts';
 import { templatesOf } from './templates.ts';
-import type { OperationKind } from '../commands/ycsb.ts';
+import { contextOf, type Done, nothingFound, varintBytes, type Worker, writeVarint } from './worker.ts';
 
 const prefixBytes = 5;
 /** PutRequest.context. */

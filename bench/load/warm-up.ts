@@ -4,8 +4,8 @@
  * none: measured cold, the figures would say how long a node has run.
  */
 
-import type { Cluster } from '../targets/cluster.ts';
 import { fill, type LoadFigures, type LoadSpec, load, plainLoad } from '../commands/load.ts';
+import type { Cluster } from '../targets/cluster.ts';
 
 const mix = { shares: { read: 1, update: 1 }, distribution: 'uniform' } as const;
 const pipelined: LoadSpec = {

@@ -3,9 +3,15 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { StartRepairRequest } from '../../src/gen/kindred/v1/operation.ts';
-import type { Cluster } from '../targets/cluster.ts';
-import { type LoadFigures, type LoadSpec, type LoadTimes, loadTogether, plainLoad } from '../commands/load.ts';
+import {
+  type LoadFigures,
+  type LoadSpec,
+  type LoadTimes,
+  loadTogether,
+  plainLoad,
+} from '../commands/load.ts';
 import { UnaryClients } from '../load/unary-call.ts';
+import type { Cluster } from '../targets/cluster.ts';
 
 /** Several memtables a minute on every node. Larger values would lie in files of their own, which are not compacted. */
 const largeBytes = 3_900;

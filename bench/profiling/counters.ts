@@ -3,8 +3,8 @@
  * hundred.
  */
 
-import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
 import { type LoadSpec, plainLoad } from '../commands/load.ts';
+import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
 import { type Session, say } from '../session.ts';
 
 const put = 'put';

@@ -1,8 +1,8 @@
 /** What the servers of a cluster use while they are measured: the steadiest figure on a machine that is shared. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Cluster } from '../targets/cluster.ts';
 import { epochMs, type Window } from '../measurement.ts';
+import type { Cluster } from '../targets/cluster.ts';
 
 /** CPU time used by each server within the window, in microseconds a second. */
 export async function cpuPerSecond(cluster: Cluster, window: Window): Promise<number[] | undefined> {

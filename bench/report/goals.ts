@@ -1,7 +1,7 @@
 /** What is to be reached, and what the newest results say of it. */
 
-import type { LoadRowResult } from '../interleaved.ts';
 import type { LatencySeries } from '../commands/latency.ts';
+import type { LoadRowResult } from '../interleaved.ts';
 import type { ReportResults } from './report-text.ts';
 
 export interface GoalRow {

@@ -2,14 +2,14 @@
 
 import { linearAxis, linePlot, logAxis, type PlotSeries, plotColors } from '../../tools/line-plot.ts';
 import type { KeptRow } from '../commands/compare.ts';
-import { goalRows } from './goals.ts';
-import type { LoadRowResult } from '../interleaved.ts';
 import type { BusyPoint, LatencySeries } from '../commands/latency.ts';
 import type { MatrixResult } from '../commands/matrix.ts';
 import { type NodesPoint, nodesHead, nodesRows } from '../commands/nodes.ts';
 import { type OverloadResults, overloadHead, overloadRows, slowReaderText } from '../commands/overload.ts';
 import { type ScalePoint, scaleHead, scaleRows } from '../commands/scale.ts';
+import type { LoadRowResult } from '../interleaved.ts';
 import { describe, type ResultHead, systemNames } from '../session.ts';
+import { goalRows } from './goals.ts';
 import { columnTable } from './table.ts';
 
 /** The newest of every kind; those that were never measured are missing. */

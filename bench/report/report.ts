@@ -9,9 +9,9 @@ import { runCompare } from '../commands/compare.ts';
 import { runLatency } from '../commands/latency.ts';
 import { runMatrix, usualValueBytes } from '../commands/matrix.ts';
 import { runPeers } from '../commands/peers.ts';
-import { longTables, plotsOf, type ReportResults, reportText } from './report-text.ts';
-import { newestResults, resultsDirectory, type Session, say } from '../session.ts';
 import { runYcsb } from '../commands/ycsb-run.ts';
+import { newestResults, resultsDirectory, type Session, say } from '../session.ts';
+import { longTables, plotsOf, type ReportResults, reportText } from './report-text.ts';
 
 export interface ReportOptions {
   readonly minutes: number;

@@ -1,7 +1,6 @@
 /** The rows of the table: which operation, on what, how, and with which row of etcd it is compared. */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { noOpPath } from '../targets/no-op.ts';
 import {
   etcdGet,
   etcdPut,
@@ -11,6 +10,7 @@ import {
   randomValue,
   type UnaryRequest,
 } from '../load/requests.ts';
+import { noOpPath } from '../targets/no-op.ts';
 
 export type System = 'kindred' | 'etcd' | 'bare';
 

@@ -2,6 +2,7 @@
 
 import { plainTable } from '../../src/cli/output/table.ts';
 import type { Measurement } from '../measure.ts';
+import { systemNames } from '../session.ts';
 import { median } from './median.ts';
 import {
   floorName,
@@ -11,7 +12,6 @@ import {
   type Row,
   type System,
 } from './rows.ts';
-import { systemNames } from '../session.ts';
 
 /** A row with all that was measured of it. */
 export interface RowResult {

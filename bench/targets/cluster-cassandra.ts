@@ -10,9 +10,9 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { stringify } from 'yaml';
 import { freePorts } from '../../tools/free-ports.ts';
+import { startCassandraDriver } from '../load/driver-cassandra.ts';
 import { cassandraClassPath, cassandraJar, java } from './cassandra-jars.ts';
 import { type Cluster, startAll, stopCluster } from './cluster.ts';
-import { startCassandraDriver } from '../load/driver-cassandra.ts';
 import { ServerProcess } from './server-process.ts';
 
 interface Member {

@@ -135,7 +135,10 @@ function environment(): NodeJS.ProcessEnv {
 }
 
 /** True when a GET of `url` answers with 200, and `accept` likes the body. */
-export async function responses(url: string, accept: (body: string) => boolean = () => true): Promise<boolean> {
+export async function responses(
+  url: string,
+  accept: (body: string) => boolean = () => true,
+): Promise<boolean> {
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(1_000) });
     const body = await response.text();

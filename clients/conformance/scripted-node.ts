@@ -12,8 +12,6 @@ import {
   type sendUnaryData,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
-import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
-import { grpcStatusOf } from '../../src/grpc-server/status.ts';
 import {
   DeleteRequest,
   DeleteResponse,
@@ -23,6 +21,8 @@ import {
   PutResponse,
 } from '../../src/gen/kindred/v1/kv.ts';
 import { ErrorDetail, ErrorReason, WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
+import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
+import { grpcStatusOf } from '../../src/grpc-server/status.ts';
 import type { JsonObject } from './template.ts';
 
 /** One answer. What comes after the last of a script succeeds. */

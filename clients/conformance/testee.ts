@@ -106,8 +106,11 @@ export class Testee {
     clearTimeout(timer);
     this.#waiting.delete(id);
     if (typeof outcome !== 'string') return outcome;
-    const misplaced = this.#unexpectedLines === 0 ? '' : `, ${this.#unexpectedLines} lines of its output were no answers`;
-    throw new Error(`the testee ${outcome}, asked for ${operation['op']}${misplaced}\n${this.#log}`.trimEnd());
+    const misplaced =
+      this.#unexpectedLines === 0 ? '' : `, ${this.#unexpectedLines} lines of its output were no answers`;
+    throw new Error(
+      `the testee ${outcome}, asked for ${operation['op']}${misplaced}\n${this.#log}`.trimEnd(),
+    );
   }
 
   /** Closes its input, and makes sure that it ends. */

@@ -2,8 +2,8 @@
 
 import { Metadata } from 'nice-grpc';
 import { expect, onTestFinished, test } from 'vitest';
-import { clientsOf, failureOf, startClientPort } from '../../test/support/grpc/client-port.ts';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { clientsOf, failureOf, startClientPort } from '../../test/support/grpc/client-port.ts';
 import { newToken } from '../cli/new-token.ts';
 import type { AccessPolicy, AccessToken, Identity } from '../core/access/access-policy.ts';
 import type { CallerRights, ShownCredentials } from '../core/access/caller-rights.ts';
@@ -207,7 +207,9 @@ test.each(['own', 'node'] as const)('calls wait until a new JWT is checked; HTTP
     ['alice', 101],
     ['alice', 101],
   ]);
-  const rejected = await failureOf((options) => keyValue.get({ key }, { ...options, ...metadata('carol.1') }));
+  const rejected = await failureOf((options) =>
+    keyValue.get({ key }, { ...options, ...metadata('carol.1') }),
+  );
   expect(rejected).toMatchObject({ code: 16, details: expect.stringContaining('names "carol"') });
 });
 

@@ -77,7 +77,8 @@ export class AuditLog {
   }
 
   tell(event: AuditEvent): void {
-    const isRejection = event.event === 'refused' || (event.event === 'write' && rejectionCodes.has(event.code));
+    const isRejection =
+      event.event === 'refused' || (event.event === 'write' && rejectionCodes.has(event.code));
     if (isRejection && !this.#hasRoomForRejection()) return;
     this.#write(event);
   }

@@ -1,7 +1,12 @@
 /** What callers see who may inspect, and not read. */
 
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
-import { type ClientPort, type Clients, clientsOf, startClientPort } from '../../test/support/grpc/client-port.ts';
+import {
+  type ClientPort,
+  type Clients,
+  clientsOf,
+  startClientPort,
+} from '../../test/support/grpc/client-port.ts';
 import type { CallerRights } from '../core/access/caller-rights.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
 import { encodeValue } from './key-value/stored-value.ts';

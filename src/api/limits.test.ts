@@ -11,9 +11,9 @@ import {
   startClientPort,
   testBucket,
 } from '../../test/support/grpc/client-port.ts';
+import { BlindWrite, ConflictMode, ConsistencyLevel, Durability } from '../gen/kindred/v1/types.ts';
 import { reasonText } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
-import { BlindWrite, ConflictMode, ConsistencyLevel, Durability } from '../gen/kindred/v1/types.ts';
 
 let port: ClientPort;
 let clients: Clients;

@@ -245,8 +245,10 @@ function record(...versions: Version[]): VersionedRecord {
 }
 
 function view(node: string, response: VersionedRecord | 'absent' | 'damaged' | 'unreachable'): ReplicaView {
-  if (response === 'absent' || response === 'damaged') return { node: nodeId(node), response: { kind: response } };
-  if (response === 'unreachable') return { node: nodeId(node), response: { kind: response, why: 'no route' } };
+  if (response === 'absent' || response === 'damaged')
+    return { node: nodeId(node), response: { kind: response } };
+  if (response === 'unreachable')
+    return { node: nodeId(node), response: { kind: response, why: 'no route' } };
   return { node: nodeId(node), response: { kind: 'found', record: response, bytes: 77 } };
 }
 

@@ -1,8 +1,8 @@
 /** The command line of Kindred: how a run ends. */
 
 import { expandAlias } from './aliases.ts';
-import { corruptArgument } from './output/argument-text.ts';
 import { CLIENT_EXIT } from './exit-code.ts';
+import { corruptArgument } from './output/argument-text.ts';
 import { escapingTerminal, type Terminal } from './output/terminal.ts';
 
 /** What the process knows of the program. */

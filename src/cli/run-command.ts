@@ -1,10 +1,10 @@
 /** How every client command ends: an exit code, and a failure told in the form that was asked for. */
 
 import type { ClusterClient } from './client/client.ts';
-import { CLIENT_EXIT } from './exit-code.ts';
 import { CallFailure } from './client/failure.ts';
-import type { FailedCommand } from './output/failure-text.ts';
 import { type ConnectionFlags, openClient } from './client/request-options.ts';
+import { CLIENT_EXIT } from './exit-code.ts';
+import type { FailedCommand } from './output/failure-text.ts';
 import type { RepeatedFlags } from './output/suggested-command.ts';
 import { type Terminal, UsageError } from './output/terminal.ts';
 

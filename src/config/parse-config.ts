@@ -14,7 +14,7 @@ import { type Environment, readEnvironment } from './environment.ts';
 import { joiningNode } from './joining-node.ts';
 import { nearest } from './nearest-name.ts';
 import { checkRelations, type Path, type Problem, pathText } from './relations.ts';
-import { checkShape, type Setting, knobs, type RawBucket, type RawConfig } from './schema.ts';
+import { checkShape, knobs, type RawBucket, type RawConfig, type Setting } from './schema.ts';
 import { completeTls } from './tls-config.ts';
 
 /** Where settings come from. Flags win over the environment, and the environment wins over the file. */

@@ -107,7 +107,11 @@ export class CombinedUpdates {
       },
     };
     try {
-      const response = await new ReplicatedWrite({ ...this.#parts, replica: together }, operation, plan).run();
+      const response = await new ReplicatedWrite(
+        { ...this.#parts, replica: together },
+        operation,
+        plan,
+      ).run();
       for (const update of joined) this.#end(update).resolve({ ...response, ...update.made });
       return response;
     } catch (error) {

@@ -126,7 +126,12 @@ export class Coordinator implements Coordination {
     const required = mostResponses(groups);
     const coordinatingReplicasUp = this.#lists.up(placed.coordinatingReplicas);
     if (coordinatingReplicasUp.length > 0) {
-      const forwarded = await forwardWrite(operation, coordinatingReplicasUp, { required, placed }, { clientOf, env });
+      const forwarded = await forwardWrite(
+        operation,
+        coordinatingReplicasUp,
+        { required, placed },
+        { clientOf, env },
+      );
       if (forwarded.kind === 'forwarded') return forwarded;
       if (forwarded.failures.some(({ reason }) => reason === 'wrong-layout'))
         return { kind: 'misplaced', placed };

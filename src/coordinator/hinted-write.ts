@@ -148,15 +148,22 @@ export class HintsOnlyWrite {
     const target = replicas[index % replicas.length] as NodeId;
     const mark = hints.markOf(target);
     this.#waiting.add(fallback);
-    clientOf(fallback).keepHint(target, this.#operation.recordKey, bytes, mark, this.#timeoutMs, (response) => {
-      if (!this.#waiting.delete(fallback)) return;
-      if (response.kind === 'stored') this.#kept++;
-      else {
-        const reason = response.kind === 'full' ? 'overloaded' : response.reason;
-        this.#failures.push({ node: fallback, reason });
-      }
-      next();
-    });
+    clientOf(fallback).keepHint(
+      target,
+      this.#operation.recordKey,
+      bytes,
+      mark,
+      this.#timeoutMs,
+      (response) => {
+        if (!this.#waiting.delete(fallback)) return;
+        if (response.kind === 'stored') this.#kept++;
+        else {
+          const reason = response.kind === 'full' ? 'overloaded' : response.reason;
+          this.#failures.push({ node: fallback, reason });
+        }
+        next();
+      },
+    );
   }
 
   /** Too few nodes keep hints. The outcome is unknown, because this node will deliver its own hints in any case. */

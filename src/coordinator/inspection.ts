@@ -2,13 +2,13 @@
 
 import { MalformedError } from '../core/binary.ts';
 import type { Dot } from '../core/causality/clocks.ts';
-import { type ResponseGroup, countIn, lackingGroup } from '../core/coordinator/consistency-level.ts';
+import { countIn, lackingGroup, type ResponseGroup } from '../core/coordinator/consistency-level.ts';
 import type { ReplicaFailure } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { ReplicaView } from './operation.ts';
-import type { FindResponse, ReplicaReadResponse, ReplicaClient } from './replica-client.ts';
+import type { FindResponse, ReplicaClient, ReplicaReadResponse } from './replica-client.ts';
 
 /** A key, and the number of the map by which it was placed. */
 export interface AskedKey {
@@ -42,7 +42,11 @@ function viewOf(response: ReplicaReadResponse): ReplicaView['response'] {
     case 'record':
       if (response.bytes === undefined) return { kind: 'absent' };
       try {
-        return { kind: 'found', record: decodeShownRecord(response.bytes, crc32), bytes: response.bytes.length };
+        return {
+          kind: 'found',
+          record: decodeShownRecord(response.bytes, crc32),
+          bytes: response.bytes.length,
+        };
       } catch (error) {
         if (error instanceof MalformedError) return { kind: 'damaged' };
         throw error;

@@ -13,11 +13,11 @@ import type {
   FindResponse,
   ForwardResponse,
   KeepResponse,
-  MergeResponse,
   MergeOptions,
+  MergeResponse,
   PlacingLayout,
-  ReplicaReadResponse,
   ReplicaClient,
+  ReplicaReadResponse,
 } from './replica-client.ts';
 
 /** What the replica holds for a key. */

@@ -13,11 +13,11 @@ import {
   type FindResponse,
   type ForwardResponse,
   type KeepResponse,
-  type MergeResponse,
   type MergeOptions,
   type MergeOrigin,
-  type ReplicaReadResponse,
+  type MergeResponse,
   type ReplicaClient,
+  type ReplicaReadResponse,
 } from './replica-client.ts';
 
 const originOf: Record<MergeOrigin, Origin> = {

@@ -23,8 +23,8 @@ import { type ReadAttempt, ReadRun, type ReadRunDependencies, type ReadRunResult
 import {
   type Placed,
   type PreferenceLists,
-  type ReplicaReadResponse,
   type ReplicaClient,
+  type ReplicaReadResponse,
   recordOf,
 } from './replica-client.ts';
 
@@ -132,7 +132,10 @@ export class ReadCoordinator {
    * Reads a key that this node has a copy of, if one answer is enough. This takes no run, no promise and no other node.
    * `undefined`: one answer is not enough, or the copy cannot be read. Then others are asked.
    */
-  #readHere(operation: ReadOperation, { homes: replicas, owners, layoutVersion }: Placed): ReadResult | undefined {
+  #readHere(
+    operation: ReadOperation,
+    { homes: replicas, owners, layoutVersion }: Placed,
+  ): ReadResult | undefined {
     const { bucket, recordKey, strength, minContext } = operation;
     const { env, observe, self, clientOf, repairs } = this.#deps;
     // Rare path, safe: the other way reads the same from any replica.
@@ -176,7 +179,13 @@ export class ReadCoordinator {
       const isMisplaced = failures.some((failure) => failure.reason === 'wrong-layout');
       if (isMisplaced && (await lists.placeableAnew(placed, deadlineMs)))
         return await this.findWrite(operation, requestId);
-      throw unmetLevel({ outcome: 'not-a-write', required, alive: candidates.length, answered: responded, failures });
+      throw unmetLevel({
+        outcome: 'not-a-write',
+        required,
+        alive: candidates.length,
+        answered: responded,
+        failures,
+      });
     }
     return found;
   }
@@ -241,7 +250,10 @@ function attemptOf(strength: Strength, owners: readonly (readonly NodeId[])[]): 
   const requirement = requirementOf(strength, owners, 'read');
   if (requirement.kind === 'invalid') throw invalid('options.consistency', requirement.problem);
   const { groups } = requirement;
-  return { groups, blockingRepair: groups.some(({ nodes, responses }) => responses >= quorumOf(nodes.length)) };
+  return {
+    groups,
+    blockingRepair: groups.some(({ nodes, responses }) => responses >= quorumOf(nodes.length)),
+  };
 }
 
 function readFailure(

@@ -1,5 +1,10 @@
 import { expect, test } from 'vitest';
-import { CoordinatedCluster, madeOf, queued, recordOf } from '../../test/support/clusters/coordinated-cluster.ts';
+import {
+  CoordinatedCluster,
+  madeOf,
+  queued,
+  recordOf,
+} from '../../test/support/clusters/coordinated-cluster.ts';
 import type { UpdateIntent } from '../core/causality/coordinated-update.ts';
 import { type CausalContext, contextOf } from '../core/causality/record.ts';
 import { nodeId } from '../core/identity.ts';

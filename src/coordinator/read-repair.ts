@@ -8,9 +8,9 @@ import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import { withKnownEpochs } from '../core/causality/coordinated-write.ts';
 import { type CausalContext, clockReaches } from '../core/causality/record.ts';
 import {
-  type ResponseGroup,
   lackingGroup,
   quorumGroupsOf,
+  type ResponseGroup,
   restoreGroupsOf,
 } from '../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';

@@ -17,8 +17,8 @@ import type { Env } from '../env/env.ts';
 import {
   digestOfBytes,
   type MergeResponse,
-  type ReplicaReadResponse,
   type ReplicaClient,
+  type ReplicaReadResponse,
   recordOf,
 } from './replica-client.ts';
 

@@ -7,10 +7,10 @@
 import type { Dot } from '../core/causality/clocks.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord } from '../core/causality/record-codec.ts';
+import type { PartitionOwners } from '../core/cluster-map/cluster-map.ts';
 import { OperationError, type ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import { absentDigest, type Digest } from '../core/coordinator/read-core.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
-import type { PartitionOwners } from '../core/cluster-map/cluster-map.ts';
 import type { Placement } from '../core/layout/placement.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import type { HintOutcome } from '../core/repair/hint.ts';
@@ -198,8 +198,20 @@ export class PreferenceLists {
     const ownerClass = layout.ownerClassOf(bucket);
     if (ownerClass === undefined) throw new OperationError({ kind: 'bucket-unknown', bucket });
     const partition = partitionOf(tokenOf(hash64, recordKey), layout.partitions);
-    const { homes: replicas, groups, coordinatingReplicas, learners } = layout.ownersOf(ownerClass, partition);
-    return { partition, homes: replicas, owners: groups, coordinatingReplicas, learners, layoutVersion: layout.version };
+    const {
+      homes: replicas,
+      groups,
+      coordinatingReplicas,
+      learners,
+    } = layout.ownersOf(ownerClass, partition);
+    return {
+      partition,
+      homes: replicas,
+      owners: groups,
+      coordinatingReplicas,
+      learners,
+      layoutVersion: layout.version,
+    };
   }
 
   /** Whether there is such a bucket now. */

@@ -4,8 +4,8 @@
  * further. Work that waits needs memory and is answered too late (CASSANDRA-19534, CASSANDRA-15013).
  */
 
-import { assert } from '../core/assert.ts';
 import { UploadBudget } from '../core/admission/upload-window.ts';
+import { assert } from '../core/assert.ts';
 import type { Env } from '../env/env.ts';
 
 export interface AdmissionOptions {

@@ -5,9 +5,9 @@ import { beforeEach, expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { Admission } from './admission.ts';
 import { handlerParts } from './handlers/handler-parts.ts';
+import { unaryHandler } from './handlers/unary-handler.ts';
 import type { TakeUnaryCall } from './incoming-call.ts';
 import type { Method } from './method.ts';
-import { unaryHandler } from './handlers/unary-handler.ts';
 
 const text = {
   encode: (message: unknown) => ({ finish: () => Buffer.from(String(message)) }),

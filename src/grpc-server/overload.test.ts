@@ -5,6 +5,7 @@ import { connect } from 'node:net';
 import { createClientFactory } from 'nice-grpc';
 import { HealthDefinition } from 'nice-grpc-server-health';
 import { afterEach, expect, test } from 'vitest';
+import { withLateTimers } from '../../test/support/fakes/late-timers.ts';
 import {
   type ClientPort,
   type ClientPortOptions,
@@ -13,7 +14,6 @@ import {
   failureOf,
   startClientPort,
 } from '../../test/support/grpc/client-port.ts';
-import { withLateTimers } from '../../test/support/fakes/late-timers.ts';
 import { getRequest } from '../../test/support/grpc/raw-call.ts';
 import {
   callHeaders,

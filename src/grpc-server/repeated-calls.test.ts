@@ -116,7 +116,11 @@ test('a stream whose second message does not parse does not say that nothing of 
   const message = PipelineRequest.encode(PipelineRequest.fromPartial({ operations: [{ id: 1, op: put }] }));
   const malformed = grpcMessage(Buffer.from([0xff, 0xff, 0xff, 0xff]));
   const path = { ':path': '/kindred.v1.KeyValueService/Pipeline' };
-  const response = await rawCall(port.address, path, Buffer.concat([grpcMessage(message.finish()), malformed]));
+  const response = await rawCall(
+    port.address,
+    path,
+    Buffer.concat([grpcMessage(message.finish()), malformed]),
+  );
   expect([response.grpcStatus, response.message]).toEqual([
     '10',
     expect.stringContaining('may have been applied'),

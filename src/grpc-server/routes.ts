@@ -7,15 +7,15 @@ import type {
   UntypedHandleCall,
 } from '@grpc/grpc-js';
 import type { Permission } from '../core/access/permission.ts';
-import { ServerStreamHandler } from './handlers/server-stream-handler.ts';
 import { whenVerified } from './caller-access.ts';
 import { DuplexHandler } from './handlers/duplex-handler.ts';
-import { GrpcJsUnaryCall } from './transports/grpc-js-call.ts';
 import type { HandlerParts } from './handlers/handler-parts.ts';
+import { ServerStreamHandler } from './handlers/server-stream-handler.ts';
+import { unaryHandler } from './handlers/unary-handler.ts';
 import type { TakeUnaryCall } from './incoming-call.ts';
 import type { Method } from './method.ts';
 import type { Service } from './service.ts';
-import { unaryHandler } from './handlers/unary-handler.ts';
+import { GrpcJsUnaryCall } from './transports/grpc-js-call.ts';
 
 export interface Route {
   /** `/kindred.v1.KeyValueService/Get` */

@@ -13,7 +13,13 @@ import {
   startClientPort,
 } from '../../test/support/grpc/client-port.ts';
 import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
-import { callHeaders, endHeaders, endStream, frameTypes, grpcMessage } from '../../test/support/grpc/raw-http2.ts';
+import {
+  callHeaders,
+  endHeaders,
+  endStream,
+  frameTypes,
+  grpcMessage,
+} from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
 import type { GetResponse } from '../gen/kindred/v1/kv.ts';
 

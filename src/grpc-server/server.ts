@@ -8,18 +8,18 @@ import { createServer, type Server as NetServer, type Socket } from 'node:net';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import type { LimitConfig, ListenConfig, TimeoutConfig } from '../config/config.ts';
 import type { Gate } from '../tls/gate.ts';
-import { grpcJsStreams } from './transports/grpc-js-stream.ts';
 import { type HandlerDependencies, handlerParts } from './handlers/handler-parts.ts';
+import { unaryCalls } from './handlers/unary-call.ts';
 import { Health } from './health.ts';
 import type { CallRoutes, TakeUnaryCall } from './incoming-call.ts';
 import type { Method } from './method.ts';
-import { type NodeHttp2Dependencies, serveNodeHttp2 } from './transports/node-http2.ts';
-import { keepaliveMs, keepaliveTimeoutMs, OwnConnections } from './transports/own-connections.ts';
 import { reflectionServices } from './reflection.ts';
 import { rejectedCalls } from './rejected-caller.ts';
 import { routesOf } from './routes.ts';
 import type { Service } from './service.ts';
-import { unaryCalls } from './handlers/unary-call.ts';
+import { grpcJsStreams } from './transports/grpc-js-stream.ts';
+import { type NodeHttp2Dependencies, serveNodeHttp2 } from './transports/node-http2.ts';
+import { keepaliveMs, keepaliveTimeoutMs, OwnConnections } from './transports/own-connections.ts';
 
 /** All options except `host` and `port` come unchanged from the configuration. */
 export interface ServerOptions

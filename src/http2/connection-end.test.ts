@@ -1,7 +1,7 @@
 /** How a connection ends: because it is idle, old or silent, or because one side says so. */
 
 import { afterEach, expect, test } from 'vitest';
-import { response, bytes, ConnectionServer, open } from '../../test/support/grpc/connection-server.ts';
+import { bytes, ConnectionServer, open, response } from '../../test/support/grpc/connection-server.ts';
 import { frameTypes } from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
 import type { Connection } from './connection.ts';

@@ -1,8 +1,20 @@
 /** What a connection refuses: floods, headers that no request may have, and streams beyond the bound. */
 
 import { afterEach, expect, test } from 'vitest';
-import { response, bytes, ConnectionServer, open, type Served } from '../../test/support/grpc/connection-server.ts';
-import { callHeaders, endHeaders, endStream, frameTypes, headerBlock } from '../../test/support/grpc/raw-http2.ts';
+import {
+  bytes,
+  ConnectionServer,
+  open,
+  response,
+  type Served,
+} from '../../test/support/grpc/connection-server.ts';
+import {
+  callHeaders,
+  endHeaders,
+  endStream,
+  frameTypes,
+  headerBlock,
+} from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client, uint32 } from '../../test/support/grpc/raw-http2-client.ts';
 import { errorCodes } from './frame.ts';
 

@@ -2,7 +2,13 @@
 
 import type { Socket } from 'node:net';
 import { afterEach, expect, test } from 'vitest';
-import { response, bytes, ConnectionServer, heading, open } from '../../test/support/grpc/connection-server.ts';
+import {
+  bytes,
+  ConnectionServer,
+  heading,
+  open,
+  response,
+} from '../../test/support/grpc/connection-server.ts';
 import { endHeaders, frameTypes } from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client, uint32 } from '../../test/support/grpc/raw-http2-client.ts';
 import { uploadWindow } from '../core/admission/upload-window.ts';

@@ -3,8 +3,8 @@
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { expect, test } from 'vitest';
-import { heading } from '../../test/support/grpc/connection-server.ts';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { heading } from '../../test/support/grpc/connection-server.ts';
 import {
   callHeaders,
   endHeaders,

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { parseConfig } from '../config/parse-config.ts';
+import type { ChangeStep, ClusterMap, MapMember, PartitionOwners } from '../core/cluster-map/cluster-map.ts';
 import { nodeId, type PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
-import type { ChangeStep, ClusterMap, MapMember, PartitionOwners } from '../core/cluster-map/cluster-map.ts';
 import { recordKeyOf } from '../core/layout/record-key.ts';
 import { loadHash64 } from '../env/xxhash.ts';
 import { ClusterLayout } from './cluster-layout.ts';
@@ -103,7 +103,9 @@ test('while a bucket gets another number of copies, its keys have owners by both
   });
   const next = withCopies(1);
   layout.adopt({ ...layout.map, number: 2, present: withCopies(3), change: { step: 'both', other: next } });
-  const { groups, coordinatingReplicas } = layout.ownersOfKey(recordKeyOf('default', Buffer.from('k'))) as PartitionOwners;
+  const { groups, coordinatingReplicas } = layout.ownersOfKey(
+    recordKeyOf('default', Buffer.from('k')),
+  ) as PartitionOwners;
   expect([groups.map(({ length }) => length), coordinatingReplicas.length]).toEqual([[3, 1], 3]);
   expect(layout.ownersOfKey(recordKeyOf('other', Buffer.from('k')))?.groups).toHaveLength(1);
   const ownerClass = layout.ownerClassOf('default') as number;

@@ -10,8 +10,6 @@
 
 import { type Config, canonicalConfiguration, type MemberConfig } from '../config/config.ts';
 import { assert } from '../core/assert.ts';
-import { type NodeId, type PartitionId, partitionId } from '../core/identity.ts';
-import type { Bucket } from '../core/layout/bucket.ts';
 import {
   type ChangedPartition,
   type ChangeStep,
@@ -21,8 +19,10 @@ import {
   type PartitionOwners,
   partitionOwners,
 } from '../core/cluster-map/cluster-map.ts';
-import { type Layout, ringNameOf } from '../core/layout/layout.ts';
 import { isSameAddress, type MemberAddress, mapAt } from '../core/cluster-map/member-address.ts';
+import { type NodeId, type PartitionId, partitionId } from '../core/identity.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
+import { type Layout, ringNameOf } from '../core/layout/layout.ts';
 import { copiesOf, ownerClasses } from '../core/layout/owner-class.ts';
 import { inEither, inFirstOnly } from '../core/layout/partition-lists.ts';
 import { Placement } from '../core/layout/placement.ts';

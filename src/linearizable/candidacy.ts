@@ -3,8 +3,8 @@
  * on when it tries and when it holds back.
  */
 
-import type { NodeId } from '../core/identity.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
+import type { NodeId } from '../core/identity.ts';
 import { Leadership } from '../core/linearizable/leadership.ts';
 import type { KnownLeader } from '../core/linearizable/not-leading.ts';
 import { allOwners, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';

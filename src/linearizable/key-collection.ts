@@ -3,12 +3,12 @@
  * the node that is to lead.
  */
 
-import type { NodeId } from '../core/identity.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
-import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import type { NodeId } from '../core/identity.ts';
 import type { Asking } from '../core/linearizable/asking.ts';
 import { collectDeletion, isCollectable } from '../core/linearizable/key-maintenance.ts';
 import { Leadership, type LedKey } from '../core/linearizable/leadership.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import { serveRequest } from '../core/linearizable/serve-request.ts';
 import type { Env } from '../env/env.ts';
 import { type Leaders, quietMsMax } from './leaders.ts';

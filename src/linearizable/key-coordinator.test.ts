@@ -1,10 +1,15 @@
 import { crc32 } from 'node:zlib';
 import { expect, test, vi } from 'vitest';
-import { done, holdingOwners, leadingNode, putOperation as put } from '../../test/support/services/leading-node.ts';
-import { type LinearizableRecord, absentSince } from '../core/linearizable/linearizable-record.ts';
+import {
+  done,
+  holdingOwners,
+  leadingNode,
+  putOperation as put,
+} from '../../test/support/services/leading-node.ts';
+import { absentSince, type LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { roundOf, stampOf } from '../core/linearizable/stamp.ts';
-import type { AskedResponse, AskedOwner } from './owner-client.ts';
+import type { AskedOwner, AskedResponse } from './owner-client.ts';
 
 const rejected: AskedResponse = { kind: 'refused', round: 9, leader: undefined };
 const passedOn = { replaces: 0, relay: false };

@@ -9,11 +9,11 @@ import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import { OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
-import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import type { Asking } from '../core/linearizable/asking.ts';
 import { expires, mayHaveExpired } from '../core/linearizable/expiry.ts';
 import { repairRecord } from '../core/linearizable/key-maintenance.ts';
 import { Leadership, type LedKey } from '../core/linearizable/leadership.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import { type KnownLeader, NotLeadingError } from '../core/linearizable/not-leading.ts';
 import { isMajority } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
@@ -91,7 +91,11 @@ export class KeyCoordinator implements KeyOperations {
   constructor(dependencies: KeyCoordinatorDependencies) {
     this.#deps = dependencies;
     const { owners, isResponding: isUp } = dependencies;
-    this.#routes = new LeaderRoutes({ ...dependencies, isUp, replicasOf: (place) => owners.replicasOf(place) });
+    this.#routes = new LeaderRoutes({
+      ...dependencies,
+      isUp,
+      replicasOf: (place) => owners.replicasOf(place),
+    });
     this.#silences = new Deadlines(dependencies.env, ({ key, route, sentMs }) => {
       // New requests now go to another owner. This one may have been begun.
       if ((this.#respondedMs.get(route.node) ?? 0) < sentMs) this.#routes.failed(key, route);

@@ -70,7 +70,11 @@ export class KeyMaintenance {
     if (this.#waiting.size >= keysMax && !this.#waiting.has(name)) return;
     const known = this.#waiting.get(name);
     // Copied, because the key may be part of a received message.
-    this.#waiting.set(name, { recordKey: recordKey.slice(), replication, damage: corruption ?? known?.damage });
+    this.#waiting.set(name, {
+      recordKey: recordKey.slice(),
+      replication,
+      damage: corruption ?? known?.damage,
+    });
     if (this.#workers < workersMax) void this.#worker();
   }
 

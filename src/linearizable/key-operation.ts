@@ -2,8 +2,8 @@
 
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
-import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import type { KeyRequest } from '../core/linearizable/key-request.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 
 /** Another node has passed an operation on to this one, as the leader of the key. See `LeaderRoute`. */
 export interface PassedOn {

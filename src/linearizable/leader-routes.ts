@@ -3,9 +3,9 @@
  * names the leader. If the leader cannot be reached, or is silent for a second, another owner is asked to take its place.
  */
 
+import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import { PartitionTable } from '../core/layout/partition-table.ts';
-import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { KnownLeader } from '../core/linearizable/not-leading.ts';
 import type { Env } from '../env/env.ts';
 

@@ -1,7 +1,7 @@
 /** The partitions of linearizable keys that this node leads, or was asked to lead. */
 
-import { PartitionTable } from '../core/layout/partition-table.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
+import { PartitionTable } from '../core/layout/partition-table.ts';
 import type { ExpiryClock } from '../core/linearizable/expiry.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import type { Env, Timer } from '../env/env.ts';

@@ -1,13 +1,8 @@
 /** An owner of linearizable keys, as a leader or a reader sees it: this node itself, or another one behind its link. */
 
-import type { Queued } from '../core/coordinator/write-outcome.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
-import type {
-  AskedKey,
-  OwnerQuery,
-  OwnerReply,
-  PromiseQuery,
-} from '../core/linearizable/owner-query.ts';
+import type { Queued } from '../core/coordinator/write-outcome.ts';
+import type { AskedKey, OwnerQuery, OwnerReply, PromiseQuery } from '../core/linearizable/owner-query.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 
 /** A question to one store. A promise applies to all keys of the partition. */

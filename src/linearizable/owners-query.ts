@@ -2,8 +2,8 @@
 
 import { MalformedError } from '../core/binary.ts';
 import type { NodeId } from '../core/identity.ts';
-import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { hasEnough, type OwnersCall, type ReportedCorruption } from '../core/linearizable/asking.ts';
+import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { allOwners, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import type { Leader } from '../core/linearizable/partition-promise.ts';
@@ -11,7 +11,7 @@ import type { ShownState } from '../core/linearizable/shown-state.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Deadlines } from '../env/deadlines.ts';
 import type { Clock } from '../env/env.ts';
-import type { AskedResponse, AskedOwner, OwnerClient } from './owner-client.ts';
+import type { AskedOwner, AskedResponse, OwnerClient } from './owner-client.ts';
 import { areSameGroups, type VotingOwners } from './voting-owners.ts';
 
 export interface OwnersQueryParts {

@@ -3,12 +3,12 @@
  * the owners what the generators yield. candidacy.ts takes the rounds.
  */
 
-import { bucketNameOf } from '../core/layout/record-key.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
-import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
-import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import { bucketNameOf } from '../core/layout/record-key.ts';
 import type { Asking, OwnersCall, ReportedCorruption } from '../core/linearizable/asking.ts';
 import type { Leadership, LedKey } from '../core/linearizable/leadership.ts';
+import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import type { KnownLeader } from '../core/linearizable/not-leading.ts';
 import { isMajority } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';

@@ -15,7 +15,7 @@ import {
 import type { CallOutcome, ReplyBody } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
-import type { AskedResponse, AskedOwner, OwnerClient, OwnRecords } from './owner-client.ts';
+import type { AskedOwner, AskedResponse, OwnerClient, OwnRecords } from './owner-client.ts';
 
 const nothing = new Uint8Array(0);
 

@@ -1,14 +1,18 @@
 import { expect, test } from 'vitest';
+import type { VotingStore } from '../core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
-import type { VotingStore } from '../core/cluster-map/cluster-map.ts';
 import { StoreCatchUp } from './store-catch-up.ts';
 
 const [self, other, third] = ['n1', 'n2', 'n3'].map((id) => nodeId(id)) as [NodeId, NodeId, NodeId];
 const buckets = [{ conflictPolicy: 'linearizable', replication: 3 } as Bucket];
 
 /** n1 has store 11 in place of store 1. `stores`: what the other two have now. */
-function storeCatchUp(voters: readonly VotingStore[], stores: readonly number[], lost: readonly number[] = []) {
+function storeCatchUp(
+  voters: readonly VotingStore[],
+  stores: readonly number[],
+  lost: readonly number[] = [],
+) {
   const map = { number: 5, present: { members: [], buckets }, voters, lost };
   return new StoreCatchUp({
     self,

@@ -4,10 +4,10 @@
  * (core/layout/voting-stores.ts).
  */
 
-import { quorumOf } from '../core/coordinator/consistency-level.ts';
-import type { NodeId } from '../core/identity.ts';
 import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
+import { quorumOf } from '../core/coordinator/consistency-level.ts';
+import type { NodeId } from '../core/identity.ts';
 
 export interface StoreCatchUpDependencies {
   readonly self: NodeId;

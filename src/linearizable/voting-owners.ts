@@ -1,8 +1,8 @@
 /** Who votes on which linearizable keys now: the cluster map expressed in data stores. */
 
-import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { ClusterMap, PartitionOwners, VotingStore } from '../core/cluster-map/cluster-map.ts';
 import { type KeyPartition, votingGroups } from '../core/cluster-map/voting-stores.ts';
+import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerGroups } from '../core/linearizable/owner-groups.ts';
 
 /** The parts of the layout that are needed here. `ClusterLayout` in production. */

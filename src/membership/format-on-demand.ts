@@ -75,7 +75,8 @@ export class FormatOnDemand {
   async open(deadlineMs: number): Promise<void> {
     if (this.isOpen) return;
     // Nobody waits for the same members again.
-    if (this.#rejectedFor !== '' && this.#obstacles() === this.#rejectedFor) throw rejectionFor(this.#rejectedFor);
+    if (this.#rejectedFor !== '' && this.#obstacles() === this.#rejectedFor)
+      throw rejectionFor(this.#rejectedFor);
     const { env } = this.#deps;
     const waitMs = Math.min(deadlineMs - env.clock.monotonicMs(), agreementMsMax);
     const isOpened = await new Promise<boolean>((resolve) => {

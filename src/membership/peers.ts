@@ -4,8 +4,8 @@
  */
 
 import type { Config, MemberConfig } from '../config/config.ts';
-import type { NodeId } from '../core/identity.ts';
 import type { MemberAddress } from '../core/cluster-map/member-address.ts';
+import type { NodeId } from '../core/identity.ts';
 import type { ProbeCounts } from '../core/membership/failure-detector.ts';
 import type { Timer } from '../env/env.ts';
 import type { FrameStream, Listener } from '../env/network.ts';
@@ -15,11 +15,11 @@ import { PeerLink } from '../peer-link/peer-link.ts';
 import { PeerServer } from '../peer-link/peer-server.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import { EngineError } from '../storage/engine.ts';
-import { Heartbeats, type HeartbeatsDependencies, isWhereItWas } from './liveness/heartbeats.ts';
+import { addressEntry, NodeGossip, type NodeGossipDependencies } from './gossip/node-gossip.ts';
 import { Joining, type JoiningDependencies } from './joining.ts';
+import { Heartbeats, type HeartbeatsDependencies, isWhereItWas } from './liveness/heartbeats.ts';
 import { AccrualLiveness, type Liveness } from './liveness/liveness.ts';
 import { LivenessLog } from './liveness/liveness-log.ts';
-import { addressEntry, NodeGossip, type NodeGossipDependencies } from './gossip/node-gossip.ts';
 import { PeerLocator, type PeerLocatorDependencies } from './peer-locator.ts';
 
 export interface PeersDependencies

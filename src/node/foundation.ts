@@ -1,11 +1,11 @@
 /** What every part of a node builds on: its environment, log and metrics, the layout, and how busy the node is. */
 
-import { Admission } from '../grpc-server/admission.ts';
 import type { Config } from '../config/config.ts';
 import type { Hash64 } from '../core/layout/token.ts';
 import type { Env } from '../env/env.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { loadHash64, rememberingLast } from '../env/xxhash.ts';
+import { Admission } from '../grpc-server/admission.ts';
 import { ClusterLayout } from '../layout/cluster-layout.ts';
 import { type Logger, silentLogger } from '../observe/log.ts';
 import { Metrics } from '../observe/metrics.ts';

@@ -14,10 +14,14 @@ import type { HttpPort } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
 import { Metrics } from '../observe/metrics.ts';
 import { GrpcNetwork } from '../peer-link/grpc-network.ts';
-import { JoinGivenUp, type WaitToJoinOptions, waitToJoin } from '../reconfiguration/cluster-map/wait-to-join.ts';
+import {
+  JoinGivenUp,
+  type WaitToJoinOptions,
+  waitToJoin,
+} from '../reconfiguration/cluster-map/wait-to-join.ts';
 import type { OpenEngine } from '../storage/engine.ts';
-import { hasServed, readClusterMap } from '../storage/stores/identity-format.ts';
 import { openEngine as openOnDisk } from '../storage/engines/open-engine.ts';
+import { hasServed, readClusterMap } from '../storage/stores/identity-format.ts';
 import type { OpenHttpPort } from './node-overrides.ts';
 import { securePorts } from './secure-ports.ts';
 import { requireMember } from './stored-map.ts';

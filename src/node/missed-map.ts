@@ -1,7 +1,7 @@
 /** What a node does when a node that it does not accept has a newer cluster map. This happens after it has lost its disk. */
 
-import type { NodeId } from '../core/identity.ts';
 import { decodeAddress, type MemberAddress } from '../core/cluster-map/member-address.ts';
+import type { NodeId } from '../core/identity.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { DataStore } from '../storage/data-store.ts';
 import { EngineError } from '../storage/engine.ts';

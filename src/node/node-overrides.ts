@@ -1,14 +1,14 @@
 /** The parts of a node that tests and the simulator may replace with versions in memory. */
 
-import type { startServer } from '../grpc-server/server.ts';
 import type { ClusterMap } from '../core/cluster-map/cluster-map.ts';
 import type { Env } from '../env/env.ts';
 import type { Network } from '../env/network.ts';
+import type { startServer } from '../grpc-server/server.ts';
 import type { startHttp } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
 import type { EpochClosingOptions } from '../repair/epoch-closing.ts';
-import type { OpenEngine } from '../storage/engine.ts';
 import type { Quarantine } from '../storage/data-directory/quarantine.ts';
+import type { OpenEngine } from '../storage/engine.ts';
 
 /** How a node opens the port for clients: with sockets, or for clients in the same process. */
 export type OpenClientPort = typeof startServer;

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import type { ClientServer } from '../grpc-server/server.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { MemoryNetwork } from '../env/memory-network.ts';
 import { systemEnv } from '../env/system-env.ts';
+import type { ClientServer } from '../grpc-server/server.ts';
 import { createLogger } from '../observe/log.ts';
 import { openMemoryEngine } from '../storage/engines/memory.ts';
 import { Node } from './node.ts';

@@ -6,11 +6,11 @@ import {
   canonicalConfiguration,
   configurationDifferences,
 } from '../config/config.ts';
-import type { NodeId } from '../core/identity.ts';
 import { type ClusterMap, decodeMap, encodeMap, membersOf } from '../core/cluster-map/cluster-map.ts';
 import { bucketsToForget } from '../core/cluster-map/deleted-buckets.ts';
 import { formatOfMap } from '../core/cluster-map/map-format.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
+import type { NodeId } from '../core/identity.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import { IdentityError } from '../storage/stores/identity-format.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';

@@ -26,8 +26,8 @@ import {
   replyBytes,
 } from './peer-calls.ts';
 import type {
-  PeerResponse,
   PeerCallHandler,
+  PeerResponse,
   PeerServerCounters,
   PeerServerDependencies,
   PeerServerOptions,

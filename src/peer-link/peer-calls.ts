@@ -68,8 +68,31 @@ export type CallOutcome =
   /** There was no reply in time. `sent` false: the call was certainly not carried out. */
   | { readonly kind: 'timed-out'; readonly sent: boolean };
 
-type ReplyName = Exclude<ReplyBody['$case'], 'error'>;
-type ReplyOf<Name extends ReplyBody['$case']> = Extract<ReplyBody, { readonly $case: Name }>['value'];
+/** The name of the reply to each call. */
+interface ReplyNames {
+  read: 'stored';
+  merge: 'merged';
+  forwarded: 'operationResult';
+  find: 'found';
+  keepHint: 'hintKept';
+  readTree: 'treeHashes';
+  listLeaf: 'leafEntries';
+  endComparison: 'comparisonEnded';
+  tellMap: 'toldMap';
+  voteOnMap: 'mapVote';
+  readChange: 'changeProgress';
+  readRange: 'recordRange';
+  askOwner: 'ownerAnswer';
+  leadKey: 'keyLed';
+  scanPartition: 'scannedPartition';
+  followChanges: 'followedChanges';
+}
+
+/** The message that a peer returns for a call. */
+export type ReplyTo<Name extends CallName> = Extract<
+  ReplyBody,
+  { readonly $case: ReplyNames[Name] }
+>['value'];
 
 /** How a message is written into a frame. */
 interface Message<Value> {
@@ -84,9 +107,7 @@ interface Message<Value> {
 /** One call between nodes. */
 interface PeerCall<Name extends CallName> extends Message<CallOf<Name>> {
   /** The normal reply. */
-  readonly reply: {
-    readonly [Reply in ReplyName]: { readonly name: Reply } & Message<ReplyOf<Reply>>;
-  }[ReplyName];
+  readonly reply: { readonly name: ReplyNames[Name] } & Message<ReplyTo<Name>>;
   /** No client waits for the call, and it may only be sent on the background channel. */
   readonly background: boolean;
   /** The call names no key, and is served whatever maps the two nodes have. */

@@ -5,10 +5,10 @@
  */
 
 import { assert } from '../core/assert.ts';
+import { Backoff } from '../env/backoff.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { FrameStream, Network, NetworkError } from '../env/network.ts';
 import { ExchangeRequest, ExchangeResponse, type Hello } from '../gen/kindred/peer/v1/peer.ts';
-import { Backoff } from './backoff.ts';
 import { incompatibility } from './compatibility.ts';
 import { rejectionIn } from './hello.ts';
 

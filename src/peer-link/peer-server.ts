@@ -2,8 +2,8 @@
 
 import type { FrameStream } from '../env/network.ts';
 import { incompatibility } from './compatibility.ts';
-import { KnownPeers } from './known-peers.ts';
 import { IncomingStream } from './incoming-stream.ts';
+import { KnownPeers } from './known-peers.ts';
 import type { PeerServerCounters, PeerServerDependencies, PeerServerOptions } from './served-calls.ts';
 
 /** Accepts the data streams of peers. */

@@ -1,7 +1,10 @@
 /** Two nodes that find each other over TLS, or do not, and what they say then. */
 
 import { afterEach, beforeAll, expect, test } from 'vitest';
-import { type SecureTestSocketsOptions, secureTestSockets } from '../../test/support/tls/secure-test-sockets.ts';
+import {
+  type SecureTestSocketsOptions,
+  secureTestSockets,
+} from '../../test/support/tls/secure-test-sockets.ts';
 import { TestAuthority } from '../../test/support/tls/test-authority.ts';
 import type { FrameStream, NetworkError } from '../env/network.ts';
 import { systemEnv } from '../env/system-env.ts';

@@ -1,8 +1,8 @@
 /** What members report about their part in a change, and how long each has been silent. */
 
-import type { NodeId } from '../core/identity.ts';
 import type { ChangeReports } from '../core/cluster-map/change-steps.ts';
 import { type ClusterMap, membersOf } from '../core/cluster-map/cluster-map.ts';
+import type { NodeId } from '../core/identity.ts';
 import type { ChangeProgress } from '../gen/kindred/peer/v1/peer.ts';
 import type { MemberCalls } from './member-calls.ts';
 

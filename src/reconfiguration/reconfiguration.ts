@@ -1,22 +1,22 @@
 /** Connects all parts of this folder: what a node needs to follow the cluster map, to vote on it and to carry changes out. */
 
-import type { NodeId } from '../core/identity.ts';
 import type { MapMember } from '../core/cluster-map/cluster-map.ts';
+import type { NodeId } from '../core/identity.ts';
 import type { Env } from '../env/env.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
-import { AddressRecorder } from './cluster-map/address-recorder.ts';
 import type { Administration } from './admin/administration.ts';
-import { ChangeDriver } from './rebalance/change-driver.ts';
 import { ClusterAdministration } from './admin/cluster-administration.ts';
-import { MapKeeper, type MapKeeperDependencies } from './cluster-map/map-keeper.ts';
-import { MemberCalls, type MemberCallsDependencies } from './member-calls.ts';
-import { MemberReports } from './member-reports.ts';
-import { NextMap } from './cluster-map/next-map.ts';
 import { ChangeObserver } from './admin/observed-change.ts';
 import { type PlanBoard, PlannedChanges } from './admin/planned-changes.ts';
+import { AddressRecorder } from './cluster-map/address-recorder.ts';
+import { MapKeeper, type MapKeeperDependencies } from './cluster-map/map-keeper.ts';
+import { NextMap } from './cluster-map/next-map.ts';
+import { MemberCalls, type MemberCallsDependencies } from './member-calls.ts';
+import { MemberReports } from './member-reports.ts';
+import { ChangeDriver } from './rebalance/change-driver.ts';
 
 export interface ReconfigurationDependencies
   extends Pick<MapKeeperDependencies, 'prepare' | 'dropDeleted' | 'onFormatRaised'> {

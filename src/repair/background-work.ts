@@ -4,9 +4,9 @@
  */
 
 import { ArrivalTime } from '../core/arrival-time.ts';
-import { BackgroundGovernor, type BackgroundShares } from '../core/repair/background-governor.ts';
 import { type BackgroundClass, backgroundClasses, type Throttle } from '../core/rate-limit/throttle.ts';
 import { TokenBucket } from '../core/rate-limit/token-bucket.ts';
+import { BackgroundGovernor, type BackgroundShares } from '../core/repair/background-governor.ts';
 import type { Env, Timer } from '../env/env.ts';
 
 export interface BackgroundWorkDependencies {

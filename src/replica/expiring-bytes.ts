@@ -1,6 +1,10 @@
 /** A sum of record sizes that excludes deleted records, and drops each expiring record shortly after it expires. */
 
-import { decodeLinearizableRecord, isLinearizableRecord, mayGo } from '../core/linearizable/linearizable-record-codec.ts';
+import {
+  decodeLinearizableRecord,
+  isLinearizableRecord,
+  mayGo,
+} from '../core/linearizable/linearizable-record-codec.ts';
 import { type Death, deathOfEncoded } from '../core/repair/tombstone.ts';
 
 const microsPerSecond = 1_000_000;

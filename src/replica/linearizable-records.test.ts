@@ -24,7 +24,14 @@ async function openOwner(roundsFrom: () => number = () => 0): Promise<Linearizab
   const changes = { changed: () => undefined, isWalked: () => false };
   const pending = new PendingRecords(new RecordStore(shared), changes, new RecordCache(1_000));
   const promises = await openPromiseStore(shared, linearizableFormat);
-  return new LinearizableRecords({ pending, promises, crc32, roundsFrom, ageMs: () => 0, startedAtMicros: 1 });
+  return new LinearizableRecords({
+    pending,
+    promises,
+    crc32,
+    roundsFrom,
+    ageMs: () => 0,
+    startedAtMicros: 1,
+  });
 }
 
 const keyOf = (name: string): AskedKey => ({
@@ -34,7 +41,10 @@ const keyOf = (name: string): AskedKey => ({
 /** A record that a leader wrote in this round. */
 function recordOf(round: number, counter = 1): Uint8Array {
   const stamp = stampOf(round, counter);
-  return encodeLinearizableRecord({ ...absentSince(0), stamp, revision: stamp, value: Uint8Array.of(1) }, crc32);
+  return encodeLinearizableRecord(
+    { ...absentSince(0), stamp, revision: stamp, value: Uint8Array.of(1) },
+    crc32,
+  );
 }
 
 test('an empty store copies keys of all rounds, in any order', async () => {

@@ -5,13 +5,13 @@
  */
 
 import { MalformedError } from '../core/binary.ts';
-import type { Queued } from '../core/coordinator/write-outcome.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
+import type { Queued } from '../core/coordinator/write-outcome.ts';
 import {
-  handleCall,
   type HeldRecord,
-  type OwnerResponse,
+  handleCall,
   type OwnerCall,
+  type OwnerResponse,
 } from '../core/linearizable/acceptor.ts';
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import {
@@ -19,12 +19,7 @@ import {
   isLinearizableRecord,
   stampOfRecord,
 } from '../core/linearizable/linearizable-record-codec.ts';
-import type {
-  AskedKey,
-  OwnerQuery,
-  OwnerReply,
-  PromiseQuery,
-} from '../core/linearizable/owner-query.ts';
+import type { AskedKey, OwnerQuery, OwnerReply, PromiseQuery } from '../core/linearizable/owner-query.ts';
 import {
   type PartitionPromise,
   promiseRound,
@@ -202,7 +197,12 @@ export class LinearizableRecords {
   }
 
   /** `newest`: what was held before. `isWanted`: whether the caller asks for the record. */
-  #replyOf(place: KeyPartition, response: OwnerResponse, newest: NewestRecord, isWanted: boolean): OwnerReply {
+  #replyOf(
+    place: KeyPartition,
+    response: OwnerResponse,
+    newest: NewestRecord,
+    isWanted: boolean,
+  ): OwnerReply {
     const { floor: collected, round, leader } = this.#deps.promises.get(place);
     if (response.kind === 'refused') {
       // If the record has a later round than the promised one, its leader is not known.

@@ -11,7 +11,7 @@ import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import { digest64 } from '../env/xxhash.ts';
 import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
-import type { PeerResponse, PeerCallHandlers } from '../peer-link/served-calls.ts';
+import type { PeerCallHandlers, PeerResponse } from '../peer-link/served-calls.ts';
 import type { LinearizableRecords } from './linearizable-records.ts';
 import type { ReadRecord } from './pending-records.ts';
 import type { KnownWrite, MergedRecord, MergeOptions, PlacedKey, Replica } from './replica.ts';
@@ -132,7 +132,10 @@ const changedAndSynced: ReplyBody = {
   value: { changed: true, synced: true, record: undefined },
 };
 
-function responseToMerge({ origin }: CallOf<'merge'>, { outcome, stored }: Queued<MergedRecord>): PeerResponse {
+function responseToMerge(
+  { origin }: CallOf<'merge'>,
+  { outcome, stored }: Queued<MergedRecord>,
+): PeerResponse {
   if (outcome.kind === 'damaged') return corruptRecord();
   const { changed, synced, withoutReplaced } = outcome;
   const record = origin === Origin.ORIGIN_READ_REPAIR ? withoutReplaced : undefined;

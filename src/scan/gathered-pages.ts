@@ -3,7 +3,7 @@
  * of small ones.
  */
 
-import type { PageResponse, PageClient, PagesClient } from './page-client.ts';
+import type { PageClient, PageResponse, PagesClient } from './page-client.ts';
 import type { PageRequest } from './partition-pages.ts';
 
 interface WantedPage {

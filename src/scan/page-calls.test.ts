@@ -58,7 +58,11 @@ test('a scan that needs a replica of release 0.1.0 says which node to upgrade', 
       throttle: unthrottled,
     },
     {
-      ownersOf: () => ({ ownerClass: 1, groups: [{ nodes: [nodeId('n2')], responses: 1 }], layoutVersion: 1 }),
+      ownersOf: () => ({
+        ownerClass: 1,
+        groups: [{ nodes: [nodeId('n2')], responses: 1 }],
+        layoutVersion: 1,
+      }),
       records: false,
       withDeleted: false,
       read: async () => undefined,

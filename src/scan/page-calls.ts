@@ -14,7 +14,7 @@ import {
 import { type CallOutcome, replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
-import type { FailedPage, PagesResponse, PagesClient } from './page-client.ts';
+import type { FailedPage, PagesClient, PagesResponse } from './page-client.ts';
 import {
   type PagedRecord,
   PageExpiredError,

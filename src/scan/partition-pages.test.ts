@@ -158,7 +158,10 @@ test('a few pages are under way at a time, and one that nobody waits for any mor
   expect(begun).toBe(4);
   env.stall(1_000);
   grants[0]?.();
-  expect(await responses[4]).toMatchObject({ $case: 'error', value: { kind: ReplicaError_Kind.KIND_EXPIRED } });
+  expect(await responses[4]).toMatchObject({
+    $case: 'error',
+    value: { kind: ReplicaError_Kind.KIND_EXPIRED },
+  });
   await vi.waitFor(() => expect(grants).toHaveLength(5));
   expect(begun).toBe(5);
   for (const grant of grants) grant();

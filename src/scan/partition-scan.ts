@@ -6,7 +6,7 @@
  * any Get.
  */
 
-import { type ResponseGroup, mostResponses } from '../core/coordinator/consistency-level.ts';
+import { mostResponses, type ResponseGroup } from '../core/coordinator/consistency-level.ts';
 import { OperationError, type ReplicaFailure } from '../core/coordinator/failure.ts';
 import { tooFewUp, unmetLevel } from '../core/coordinator/unmet-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';

@@ -2,15 +2,15 @@
 
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
-import { ExchangeStore } from './stores/exchange-store.ts';
+import { type Quarantine, quarantineDirectory } from './data-directory/quarantine.ts';
 import type { EngineError, EngineKind, OpenEngine, StorageEngine } from './engine.ts';
 import { type CommittedBatch, GroupCommit } from './engines/group-commit.ts';
+import { ExchangeStore } from './stores/exchange-store.ts';
 import { type HintStore, openHintStore } from './stores/hint-store.ts';
 import { IdentityError, type IdentityOptions } from './stores/identity-format.ts';
 import { type IdentityStore, openIdentityStore } from './stores/identity-store.ts';
 import { hasForgottenPromises, openPromiseStore, type PromiseStore } from './stores/promise-store.ts';
 import { RecordStore } from './stores/record-store.ts';
-import { type Quarantine, quarantineDirectory } from './data-directory/quarantine.ts';
 import { openTombstoneStore, type TombstoneStore } from './stores/tombstone-store.ts';
 import { TreeStore } from './stores/tree-store.ts';
 

@@ -5,8 +5,8 @@ import { decideLayout, type Ownership } from '../core/layout/written-layout.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { loadHash64 } from '../env/xxhash.ts';
 import type { StorageEngine } from './engine.ts';
-import { type IdentityStore, openIdentityStore } from './stores/identity-store.ts';
 import { openMemoryEngine } from './engines/memory.ts';
+import { type IdentityStore, openIdentityStore } from './stores/identity-store.ts';
 import { RecordStore } from './stores/record-store.ts';
 
 const env = systemEnv();

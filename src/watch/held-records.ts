@@ -37,10 +37,7 @@ export class HeldRecords {
   }
 
   /** Rejects with EngineError. */
-  async list(
-    { keys, share }: ChangesQuery,
-    { partition: from, after }: ListPosition,
-  ): Promise<RecordPage> {
+  async list({ keys, share }: ChangesQuery, { partition: from, after }: ListPosition): Promise<RecordPage> {
     if (keys.kind === 'key') {
       const { recordKey } = keys;
       const record = this.#deps.shown(recordKey);

@@ -143,7 +143,8 @@ export class WatchRound {
     if (this.#isOver) return await this.#over.promise;
     this.#signs = this.#deps.env.timers.every(lookMs, () => this.#look());
     this.#look();
-    for (const replica of this.#replicas) this.#follow(replica).catch((error: unknown) => this.#over.reject(error));
+    for (const replica of this.#replicas)
+      this.#follow(replica).catch((error: unknown) => this.#over.reject(error));
     return await this.#over.promise;
   }
 

@@ -1,6 +1,10 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
-import { type ReplicasScript, passUntil, scriptedReplicas } from '../../test/support/fakes/scripted-replicas.ts';
+import {
+  passUntil,
+  type ReplicasScript,
+  scriptedReplicas,
+} from '../../test/support/fakes/scripted-replicas.ts';
 import { allKeys, recordRangeOf } from '../core/scan/key-range.ts';
 import type { ResumePoint } from '../core/watch/resume-point.ts';
 import { FollowChanges_Step as Step } from '../gen/kindred/peer/v1/peer.ts';

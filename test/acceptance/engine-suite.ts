@@ -14,9 +14,9 @@ import type {
   OpenEngine,
   StorageEngine,
 } from '../../src/storage/engine.ts';
-import { entryBlocks } from '../../src/storage/stores/entry-blocks.ts';
 import { GroupCommit } from '../../src/storage/engines/group-commit.ts';
 import { removeRange } from '../../src/storage/remove-range.ts';
+import { entryBlocks } from '../../src/storage/stores/entry-blocks.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { bytes, collect, plain, put, remove, text } from './engine-entries.ts';
 import { persistenceSuite } from './persistence-suite.ts';

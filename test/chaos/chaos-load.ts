@@ -294,7 +294,16 @@ export class ChaosLoad {
         const formerReplicas = this.#membersChange
           ? [...this.#members].filter((id) => !primaries.includes(id))
           : undefined;
-        return { bucket, key, conflictPolicy, homes: primaries, formerReplicas, attempts, witnessed: [], replicas };
+        return {
+          bucket,
+          key,
+          conflictPolicy,
+          homes: primaries,
+          formerReplicas,
+          attempts,
+          witnessed: [],
+          replicas,
+        };
       } catch (error) {
         failure = error;
       }

@@ -30,7 +30,7 @@
 import { attemptText, violationOf } from './attempt-text.ts';
 import { ClockFloor, counterIn, coversParts, partsOf } from './clock-floor.ts';
 import { collectedDots, withCollected } from './collected.ts';
-import { responsesOf, copiesLeft, copiesOf, lossesOfReplicas } from './copies-left.ts';
+import { copiesLeft, copiesOf, lossesOfReplicas, responsesOf } from './copies-left.ts';
 import type {
   ClockEntries,
   DotName,

@@ -49,7 +49,11 @@ export function levelOfAnyNumber(level: HistoryLevel): HistoryLevel {
  * only the level says how many of each. A hint may have stood in for any of them.
  */
 export function copiesOf(
-  { homes: replicas, formerReplicas = [], replicasLeast }: Pick<KeyHistory, 'homes' | 'formerReplicas' | 'replicasLeast'>,
+  {
+    homes: replicas,
+    formerReplicas = [],
+    replicasLeast,
+  }: Pick<KeyHistory, 'homes' | 'formerReplicas' | 'replicasLeast'>,
   {
     level,
     outcome: { acked, synced, hinted },
@@ -73,7 +77,10 @@ export function lossesOfReplicas(
     .sort((a, b) => a.atMs - b.atMs);
 }
 
-function isReplica({ homes: replicas, formerReplicas }: Pick<KeyHistory, 'homes' | 'formerReplicas'>, node: string): boolean {
+function isReplica(
+  { homes: replicas, formerReplicas }: Pick<KeyHistory, 'homes' | 'formerReplicas'>,
+  node: string,
+): boolean {
   return replicas.includes(node) || formerReplicas?.includes(node) === true;
 }
 

@@ -234,7 +234,9 @@ function readReportProblem(key: KeyHistory, { outcome, level }: DoneRead): strin
   if (responded > owners || agreed > responded)
     return `reported ${responded} answers, ${agreed} of them agreeing, of ${owners} replicas`;
   const needed = responsesOf(level, replicas);
-  return responded < needed ? `answered after ${responded} replicas, and its level needs ${needed}` : undefined;
+  return responded < needed
+    ? `answered after ${responded} replicas, and its level needs ${needed}`
+    : undefined;
 }
 
 /** While owners change, the present and the next ones are asked. */

@@ -7,7 +7,7 @@
  */
 
 import { ClockFloor } from './clock-floor.ts';
-import { responsesOf, type Copies, copiesLeft, lossesOfReplicas } from './copies-left.ts';
+import { type Copies, copiesLeft, lossesOfReplicas, responsesOf } from './copies-left.ts';
 import type { Attempt, ClockEntries, DotName, KeyHistory, RunHistory } from './history.ts';
 import { type DoneRead, knownVersions } from './known-versions.ts';
 
@@ -59,7 +59,8 @@ export function checkLaterReads(
     }
     const responses = responsesOf(read.level, replicas);
     for (const { copies, fromMs, floor } of groups.values()) {
-      if (copiesLeft(losses, replicas, copies, fromMs, read.returnedMs) + responses > replicas) check(read, floor);
+      if (copiesLeft(losses, replicas, copies, fromMs, read.returnedMs) + responses > replicas)
+        check(read, floor);
     }
   }
 }

@@ -21,7 +21,7 @@
 
 import { attemptText, violationOf } from './attempt-text.ts';
 import { withCollected } from './collected.ts';
-import { responsesOf, lossesOfReplicas, quorumOf } from './copies-left.ts';
+import { lossesOfReplicas, quorumOf, responsesOf } from './copies-left.ts';
 import type { KeyHistory, RunHistory, SeenContext, Violation, WriteAttempt } from './history.ts';
 import { seenCovers } from './history.ts';
 import { type DoneRead, type KnownVersions, knownVersions } from './known-versions.ts';

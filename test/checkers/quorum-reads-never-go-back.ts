@@ -21,7 +21,7 @@
 import { attemptText, violationOf } from './attempt-text.ts';
 import { coversParts } from './clock-floor.ts';
 import { withCollected } from './collected.ts';
-import { responsesOf, copiesLeft, copiesOf, lossesOfReplicas, quorumOf } from './copies-left.ts';
+import { copiesLeft, copiesOf, lossesOfReplicas, quorumOf, responsesOf } from './copies-left.ts';
 import type { DotName, KeyHistory, RunHistory, Violation } from './history.ts';
 import { type DoneRead, type KnownVersions, knownVersions } from './known-versions.ts';
 import { checkLaterReads, type Source } from './later-reads.ts';

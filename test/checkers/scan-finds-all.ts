@@ -11,7 +11,7 @@
 
 import { groupOfText } from '../workload/key-text.ts';
 import { attemptText, violationOf } from './attempt-text.ts';
-import { responsesOf, copiesLeft, copiesOf, lossesOfReplicas } from './copies-left.ts';
+import { copiesLeft, copiesOf, lossesOfReplicas, responsesOf } from './copies-left.ts';
 import type { KeyHistory, RunHistory, Violation, WriteAttempt } from './history.ts';
 import { type DoneWrite, knownVersions } from './known-versions.ts';
 

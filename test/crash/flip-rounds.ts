@@ -220,7 +220,10 @@ class FlipRun {
           const { versions } = await get(victim, known.key, CONSISTENCY_LEVEL_ALL);
           this.#check(known, versions, false, 'answers at ALL');
           replicas = await inspect(healthy, known.key);
-          return replicas.every(({ damaged: corrupt, error }) => !corrupt && error === undefined) && equal(replicas);
+          return (
+            replicas.every(({ damaged: corrupt, error }) => !corrupt && error === undefined) &&
+            equal(replicas)
+          );
         });
       } catch (error) {
         const cause = String((error as Error).cause ?? '');

@@ -4,8 +4,8 @@
  */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { CrashWorkload } from '../support/crash-workload.ts';
 import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { CrashWorkload } from '../support/crash-workload.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 export interface KillRoundsOptions {

@@ -8,6 +8,7 @@ import { type ClientHttp2Session, connect as connectHttp2, type OutgoingHttpHead
 import { connect } from 'node:net';
 import { gzipSync } from 'node:zlib';
 import { PutResponse } from '../../src/gen/kindred/v1/kv.ts';
+import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import {
   callHeaders,
   endHeaders,
@@ -17,7 +18,6 @@ import {
   grpcMessage,
   preface,
 } from '../support/grpc/raw-http2.ts';
-import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { mutate } from './mutate.ts';
 import { bytesOf, fuzzedPaths, validRequest } from './valid-requests.ts';
 

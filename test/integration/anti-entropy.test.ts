@@ -7,8 +7,8 @@
 
 import { createClient } from 'nice-grpc';
 import { expect, test } from 'vitest';
-import { runKindred } from '../../src/cli/program.ts';
 import { processTerminal, type Terminal } from '../../src/cli/output/terminal.ts';
+import { runKindred } from '../../src/cli/program.ts';
 import { OperationServiceDefinition } from '../../src/gen/kindred/v1/operation.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
@@ -41,7 +41,8 @@ async function identical(node: RealNode): Promise<number> {
     const views = new Set(
       replicas.map(({ versions, contextText }) => JSON.stringify([versions, contextText])),
     );
-    if (views.size === 1 && replicas.every(({ error, damaged: corrupt }) => error === undefined && !corrupt)) count++;
+    if (views.size === 1 && replicas.every(({ error, damaged: corrupt }) => error === undefined && !corrupt))
+      count++;
   }
   return count;
 }

@@ -2,8 +2,8 @@
 
 import { afterEach, expect, test } from 'vitest';
 import { parseConfig } from '../../src/config/parse-config.ts';
-import { nodeId } from '../../src/core/identity.ts';
 import type { ChangeStep } from '../../src/core/cluster-map/cluster-map.ts';
+import { nodeId } from '../../src/core/identity.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';

@@ -9,8 +9,8 @@ import { formatOfMap } from '../../src/core/cluster-map/map-format.ts';
 import { MemoryNetwork } from '../../src/env/memory-network.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { type NodeParts, wireNode } from '../../src/node/wiring/wiring.ts';
-import { closedEpochsFormat } from '../../src/storage/stores/identity-format.ts';
 import { openMemoryEngine } from '../../src/storage/engines/memory.ts';
+import { closedEpochsFormat } from '../../src/storage/stores/identity-format.ts';
 import { keyOf } from '../support/services/comparable-replica.ts';
 
 const network = new MemoryNetwork({ env: systemEnv() });

@@ -6,8 +6,8 @@ import { expect, test } from 'vitest';
 import { ConsistencyLevel, Durability } from '../../src/gen/kindred/v1/types.ts';
 import { runFlipRounds } from '../crash/flip-rounds.ts';
 import { acknowledgedMore, runKillRounds } from '../crash/kill-rounds.ts';
-import { CrashWorkload } from '../support/crash-workload.ts';
 import { RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
+import { CrashWorkload } from '../support/crash-workload.ts';
 
 const seed = Number(process.env['KINDRED_SEED'] ?? 1);
 const workload = { writers: 24, keysPerWriter: 4 };

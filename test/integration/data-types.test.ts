@@ -2,10 +2,10 @@
 
 import { afterEach, expect, test } from 'vitest';
 import type { Change } from '../../src/gen/kindred/v1/kv.ts';
-import { failureOf } from '../support/grpc/client-port.ts';
-import { key } from '../support/services/key-value.ts';
 import { type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { until } from '../support/clusters/real-cluster.ts';
+import { failureOf } from '../support/grpc/client-port.ts';
+import { key } from '../support/services/key-value.ts';
 
 let cluster: LocalNodes | undefined;
 

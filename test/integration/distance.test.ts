@@ -1,8 +1,8 @@
 /** Large requests and answers between a client and a node that are 200 ms apart, there and back. */
 
 import { afterEach, expect, test } from 'vitest';
-import { type ClientPort, type Clients, clientsOf, startClientPort } from '../support/grpc/client-port.ts';
 import { DistantProxy } from '../support/clusters/distant-proxy.ts';
+import { type ClientPort, type Clients, clientsOf, startClientPort } from '../support/grpc/client-port.ts';
 
 const oneWayMs = 100;
 const key = { key: Buffer.from('large') };

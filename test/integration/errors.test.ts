@@ -3,8 +3,6 @@
 import { randomBytes } from 'node:crypto';
 import { Metadata } from 'nice-grpc';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
-import { reasonText } from '../../src/grpc-server/status.ts';
-import { codeText } from '../../src/grpc-server/status-code.ts';
 import { replicaId } from '../../src/core/identity.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { LongRunning_State } from '../../src/gen/kindred/v1/operation.ts';
@@ -15,9 +13,11 @@ import {
   ErrorReason,
   WriteOutcome,
 } from '../../src/gen/kindred/v1/types.ts';
-import { type ClientFailure, type Clients, failureOf } from '../support/grpc/client-port.ts';
-import { contextTokens } from '../support/context-tokens.ts';
+import { reasonText } from '../../src/grpc-server/status.ts';
+import { codeText } from '../../src/grpc-server/status-code.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { contextTokens } from '../support/context-tokens.ts';
+import { type ClientFailure, type Clients, failureOf } from '../support/grpc/client-port.ts';
 
 const key = { key: Buffer.from('k') };
 const value = { data: Buffer.from('x') };

@@ -14,8 +14,8 @@ import { expect, test } from 'vitest';
 import { SERVER_EXIT } from '../../src/cli/exit-code.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { acknowledgedMore } from '../crash/kill-rounds.ts';
-import { CrashWorkload } from '../support/crash-workload.ts';
 import { type NodeDifference, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { CrashWorkload } from '../support/crash-workload.ts';
 
 const run = promisify(execFile);
 /** Debian's package of this name. Without it the tests that need it are skipped, by name. */

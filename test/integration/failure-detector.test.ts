@@ -5,8 +5,8 @@ import { expect, test } from 'vitest';
 import { NodeState, TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { acknowledgedMore } from '../crash/kill-rounds.ts';
-import { CrashWorkload } from '../support/crash-workload.ts';
 import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { CrashWorkload } from '../support/crash-workload.ts';
 
 const { NODE_STATE_UP: up, NODE_STATE_SUSPECT: suspect, NODE_STATE_FAILED: failed } = NodeState;
 

@@ -2,8 +2,8 @@
 
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import type { Clients } from '../support/grpc/client-port.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import type { Clients } from '../support/grpc/client-port.ts';
 
 const retryBudget = { timeout: 30_000, interval: 50 };
 const all = { strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL } } as const;

@@ -38,7 +38,8 @@ async function identical(node: RealNode, indexes: readonly number[]): Promise<nu
     const views = new Set(
       replicas.map(({ versions, contextText }) => JSON.stringify([versions, contextText])),
     );
-    if (views.size === 1 && replicas.every(({ error, damaged: corrupt }) => error === undefined && !corrupt)) count++;
+    if (views.size === 1 && replicas.every(({ error, damaged: corrupt }) => error === undefined && !corrupt))
+      count++;
   }
   return count;
 }

@@ -8,9 +8,9 @@ import { rmSync } from 'node:fs';
 import { createClient } from 'nice-grpc';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
-import { failureOf } from '../support/grpc/client-port.ts';
 import { type LocalNode, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { failureOf } from '../support/grpc/client-port.ts';
 
 const retryBudget = { timeout: 60_000, interval: 50 };
 const buckets = [{ name: 'locks', conflict_policy: 'linearizable' }];

@@ -2,8 +2,8 @@
 
 import { afterEach, expect, test } from 'vitest';
 import type { Change, KeyValueServiceClient, PutRequest } from '../../src/gen/kindred/v1/kv.ts';
-import { failureOf } from '../support/grpc/client-port.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { failureOf } from '../support/grpc/client-port.ts';
 
 let cluster: LocalNodes | undefined;
 

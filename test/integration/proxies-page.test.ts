@@ -10,8 +10,8 @@ import { delimiter, join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFailed, onTestFinished, test } from 'vitest';
 import { Client } from '../../clients/typescript/src/index.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
-import { Conversation } from '../support/docs/conversation.ts';
 import { type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { Conversation } from '../support/docs/conversation.ts';
 
 const page = readFileSync(new URL('../../docs/operating/proxies.md', import.meta.url), 'utf8');
 

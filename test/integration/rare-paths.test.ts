@@ -5,9 +5,9 @@ import type { RarePath } from '../../src/env/rare-path.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
 import type { GetRequest, Operation } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, Durability, Handoff } from '../../src/gen/kindred/v1/types.ts';
-import type { Clients } from '../support/grpc/client-port.ts';
 import { startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
+import type { Clients } from '../support/grpc/client-port.ts';
 
 const keys = 40;
 const rounds = 4;

@@ -9,8 +9,8 @@ import {
   type ScanResponse,
 } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { failureOf } from '../support/grpc/client-port.ts';
 import { type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { failureOf } from '../support/grpc/client-port.ts';
 
 type Request = Parameters<KeyValueServiceClient['scan']>[0];
 

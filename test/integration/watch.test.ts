@@ -13,9 +13,9 @@ import {
   type WatchResponse,
   WatchServiceDefinition,
 } from '../../src/gen/kindred/v1/watch.ts';
-import { failureOf } from '../support/grpc/client-port.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { until } from '../support/clusters/real-cluster.ts';
+import { failureOf } from '../support/grpc/client-port.ts';
 
 const buckets = [
   { name: 'shop' },

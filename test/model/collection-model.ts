@@ -397,7 +397,10 @@ class Model {
       const mature = this.#rules.mature(kept, nowMs, graceMs);
       if (mature !== undefined) {
         const { replicaId: id } = mature.process;
-        const fence = stricterFence(node.disk.fences.get(id), { process: mature.process, mark: mature.peerMark });
+        const fence = stricterFence(node.disk.fences.get(id), {
+          process: mature.process,
+          mark: mature.peerMark,
+        });
         node.disk.fences.set(id, fence);
         kept = relyOn(kept, mature, nowMs, graceMs);
       }

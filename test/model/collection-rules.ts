@@ -5,9 +5,9 @@
 
 import type { HandshakeStore } from '../../src/core/membership/store-process.ts';
 import {
-  type PeerExchanges,
   type MaturingExchange,
   matureExchange,
+  type PeerExchanges,
   stillValid,
 } from '../../src/core/repair/peer-exchanges.ts';
 import { type Fence, isOutdated } from '../../src/core/repair/store-fence.ts';

@@ -25,12 +25,12 @@ import { decodeContext, encodeContext } from '../../src/core/causality/record-co
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import {
   absent,
+  fallbackNode,
   graceMs,
   HistoryReplicas,
-  replicas as primaries,
   type Node,
+  replicas as primaries,
   type State,
-  fallbackNode,
   type Trace,
 } from './history-replicas.ts';
 import type { HistoryRules } from './history-rules.ts';

@@ -85,7 +85,8 @@ export class RecordSpecification {
           const { request, recorded } = this.writes[other] as SpecifiedWrite;
           return request !== (this.writes[version] as SpecifiedWrite).request && recorded & (1 << duplicate);
         });
-        if (isSeen || this.#hasReplaced(a, duplicate) || this.#hasReplaced(b, duplicate)) kept &= ~(1 << version);
+        if (isSeen || this.#hasReplaced(a, duplicate) || this.#hasReplaced(b, duplicate))
+          kept &= ~(1 << version);
       }
     }
     return kept === 0 ? this.#extreme(held, compareByOrder) : kept;

@@ -75,9 +75,9 @@ function walk(shape: TreeShape, own: Duplicate, theirs: Duplicate) {
     queries++;
     expect(step.parents.length).toBeLessThanOrEqual(parentsMax);
     expect(step.parents).toEqual([...step.parents].sort((a, b) => a - b));
-    expect(
-      exchange.told(own.hashes(step.level, step.parents), theirs.hashes(step.level, step.parents)),
-    ).toBe(true);
+    expect(exchange.told(own.hashes(step.level, step.parents), theirs.hashes(step.level, step.parents))).toBe(
+      true,
+    );
     expect(exchange.progress).toBeGreaterThanOrEqual(progress);
     progress = exchange.progress;
   }

@@ -6,8 +6,8 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { exportedRecord, recordOfExport } from '../../src/api/transfer/exported-record.ts';
 import { encodeValue } from '../../src/api/key-value/stored-value.ts';
+import { exportedRecord, recordOfExport } from '../../src/api/transfer/exported-record.ts';
 import {
   addVersion,
   contextOf,
@@ -20,8 +20,8 @@ import { replicaId } from '../../src/core/identity.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import type { ExportedRecord } from '../../src/gen/kindred/v1/export.ts';
 import { Value } from '../../src/gen/kindred/v1/types.ts';
-import { anyHistory } from '../support/record-history.ts';
 import { requestLimits } from '../support/grpc/request-limits.ts';
+import { anyHistory } from '../support/record-history.ts';
 
 /** What a quorum of the other cluster holds after an import. */
 type ImportRule = (held: VersionedRecord | undefined, record: ExportedRecord) => VersionedRecord | undefined;

@@ -3,8 +3,8 @@
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { exportedRecord, recordOfExport } from '../../src/api/transfer/exported-record.ts';
 import { encodeValue } from '../../src/api/key-value/stored-value.ts';
+import { exportedRecord, recordOfExport } from '../../src/api/transfer/exported-record.ts';
 import { closeEpochs } from '../../src/core/causality/closed-epochs.ts';
 import type { VersionedRecord } from '../../src/core/causality/record.ts';
 import { encodeRecord } from '../../src/core/causality/record-codec.ts';
@@ -12,8 +12,8 @@ import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { ExportedRecord } from '../../src/gen/kindred/v1/export.ts';
 import { Value } from '../../src/gen/kindred/v1/types.ts';
 import { anyCrdtHistory } from '../support/crdt-history.ts';
-import { anyHistory } from '../support/record-history.ts';
 import { requestLimits } from '../support/grpc/request-limits.ts';
+import { anyHistory } from '../support/record-history.ts';
 
 const recordKey = recordKeyOf('carts', Uint8Array.of(0, 255));
 

@@ -50,7 +50,10 @@ test('the table in one piece is the table, for every layout', () => {
       const { memberIds, replicaIndexes } = placement;
       expect(memberIds).toEqual([...memberIds].sort());
       const rebuilt = Array.from({ length: 2 ** partitionBits(layout.partitions) }, (_, i) =>
-        Array.from(replicaIndexes.subarray(i * replication, (i + 1) * replication), (index) => memberIds[index]),
+        Array.from(
+          replicaIndexes.subarray(i * replication, (i + 1) * replication),
+          (index) => memberIds[index],
+        ),
       );
       expect(rebuilt).toEqual(table(placement));
     }),

@@ -7,7 +7,11 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { joinClocks, type VectorClock } from '../../src/core/causality/clocks.ts';
 import type { VersionedRecord } from '../../src/core/causality/record.ts';
-import { type ResponseGroup, quorumOf, restoreGroupsOf } from '../../src/core/coordinator/consistency-level.ts';
+import {
+  quorumOf,
+  type ResponseGroup,
+  restoreGroupsOf,
+} from '../../src/core/coordinator/consistency-level.ts';
 import { ReadCore, type ReadStep } from '../../src/core/coordinator/read-core.ts';
 import { type NodeId, nodeId, replicaId } from '../../src/core/identity.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';

@@ -61,7 +61,9 @@ test('a value on a majority is found once, in order, with any breaks; a deletion
       async (all, { isLevel: isInSync, records, reverse }, seed) => {
         const range = { ...wholeRange, reverse };
         const random = new SeededRandom(seed);
-        const replicas = new Map(primaries.map((replica, at) => [replica, isInSync ? all[0] : (all[at] as Held)]));
+        const replicas = new Map(
+          primaries.map((replica, at) => [replica, isInSync ? all[0] : (all[at] as Held)]),
+        );
         const env = { ...systemEnv(), timers: { ...systemEnv().timers, after: soon } };
         const dependencies: PartitionScanDependencies = {
           env,
@@ -80,7 +82,11 @@ test('a value on a majority is found once, in order, with any breaks; a deletion
           const scan: AsyncGenerator<FoundKeys<number>> = scanRange<number>(
             dependencies,
             {
-              ownersOf: () => ({ ownerClass: 3, groups: [{ nodes: primaries, responses: 2 }], layoutVersion: 1 }),
+              ownersOf: () => ({
+                ownerClass: 3,
+                groups: [{ nodes: primaries, responses: 2 }],
+                layoutVersion: 1,
+              }),
               range,
               from,
               records,

@@ -83,7 +83,12 @@ export class Convergence {
     );
     if (membersChange) {
       const misplaced = time.seldom(lookMs, () => cluster.misplaced);
-      await time.until(() => misplaced() === undefined, boundMs, 'records lie with their owners only', misplaced);
+      await time.until(
+        () => misplaced() === undefined,
+        boundMs,
+        'records lie with their owners only',
+        misplaced,
+      );
     }
     const workBefore = cluster.work;
     const collectingBefore = new Set(keys.filter((key) => cluster.isBeingCollected(key)).map(pathOf));

@@ -7,13 +7,13 @@
  */
 
 import { ClientError, Status as GrpcStatus } from 'nice-grpc';
-import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/status.ts';
 import {
   ConsistencyLevel,
   Durability,
   type ErrorDetail,
   WriteOutcome,
 } from '../../src/gen/kindred/v1/types.ts';
+import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/status.ts';
 import type { RealNode } from './clusters/real-cluster.ts';
 
 export interface WorkloadOptions {

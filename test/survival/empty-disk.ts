@@ -1,9 +1,9 @@
 /** A node with many linearizable keys loses its disk while clients write. How soon does it vote again? */
 
-import { startDriver } from '../../bench/load/driver.ts';
 import { fill, plainLoad } from '../../bench/commands/load.ts';
-import { epochMs } from '../../bench/measurement.ts';
+import { startDriver } from '../../bench/load/driver.ts';
 import { keyName } from '../../bench/load/request-template.ts';
+import { epochMs } from '../../bench/measurement.ts';
 import { storedReplicas } from '../chaos/stored-replicas.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';

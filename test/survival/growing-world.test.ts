@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import type { ResponseLog } from './response-log.ts';
 import type { Figure } from './campaign.ts';
 import type { ChangeSeen } from './growing-cluster.ts';
-import { changeFigures, assessmentFigures, worstFigures } from './growing-world.ts';
+import { assessmentFigures, changeFigures, worstFigures } from './growing-world.ts';
+import type { ResponseLog } from './response-log.ts';
 
 /** One read and one write each 10 ms for ten seconds, which take so long from the fifth second on. */
 function responses(laterMs: number): ResponseLog {

@@ -9,9 +9,9 @@ import { CHAOS_CLUSTER_ID } from '../chaos/chaos-cluster.ts';
 import { ChaosLoad, type Findings } from '../chaos/chaos-load.ts';
 import { pause } from '../chaos/program.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
-import { type ResponseLog, noticedIn } from './response-log.ts';
 import { atLeast, atMost, type CampaignOptions, type Figure, shown } from './campaign.ts';
 import { type ChangeSeen, GrowingCluster } from './growing-cluster.ts';
+import { noticedIn, type ResponseLog } from './response-log.ts';
 import { SteadyLoad } from './steady-load.ts';
 import type { SurvivalCluster } from './survival-cluster.ts';
 

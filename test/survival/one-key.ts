@@ -37,7 +37,9 @@ export const oneKey: Campaign = {
     const replicas = await cluster.replicasOf(odd);
     const number = cluster.nodes.findIndex(({ id }) => id === replicas[2]);
     const victim = cluster.node(number);
-    const present = replicas.slice(0, 2).map((id) => cluster.nodes.find((node) => node.id === id) as RealNode);
+    const present = replicas
+      .slice(0, 2)
+      .map((id) => cluster.nodes.find((node) => node.id === id) as RealNode);
     say(`${victim.id} misses a write of ${odd.toString('utf8')}, whose homes are ${replicas.join(', ')}`);
     await victim.kill('SIGTERM');
     await bulkWrite({

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type ResponseLog, noticedIn } from './response-log.ts';
+import { noticedIn, type ResponseLog } from './response-log.ts';
 
 /** Answers as [when, after how long, is it a write]. */
 function log(

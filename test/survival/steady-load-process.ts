@@ -3,15 +3,15 @@
  * Its parent says who the nodes are, also while it runs.
  */
 
-import { seededRandom } from '../../bench/load/key-chooser.ts';
-import type { Worker } from '../../bench/load/worker.ts';
 import { plainLoad } from '../../bench/commands/load.ts';
+import { seededRandom } from '../../bench/load/key-chooser.ts';
 import type { LoadJob } from '../../bench/load/load-job.ts';
-import { epochMs } from '../../bench/measurement.ts';
 import { openPipelineWorker } from '../../bench/load/pipeline-worker.ts';
 import { openUnaryWorker } from '../../bench/load/unary-worker.ts';
+import type { Worker } from '../../bench/load/worker.ts';
+import { epochMs } from '../../bench/measurement.ts';
 import { pause } from '../chaos/program.ts';
-import type { ResponseLog, FailedCall } from './response-log.ts';
+import type { FailedCall, ResponseLog } from './response-log.ts';
 
 export interface SteadyJob {
   readonly endpoints: readonly string[];

@@ -3,14 +3,14 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import { endWithThisProcess } from '../../bench/targets/child-processes.ts';
-import { startDriver } from '../../bench/load/driver.ts';
 import { fill, plainLoad } from '../../bench/commands/load.ts';
-import { epochMs } from '../../bench/measurement.ts';
+import { startDriver } from '../../bench/load/driver.ts';
 import { keyName } from '../../bench/load/request-template.ts';
+import { epochMs } from '../../bench/measurement.ts';
+import { endWithThisProcess } from '../../bench/targets/child-processes.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
-import type { ResponseLog } from './response-log.ts';
 import { untilLevel } from './replica-comparison.ts';
+import type { ResponseLog } from './response-log.ts';
 import type { SteadyJob, SteadyOrder } from './steady-load-process.ts';
 
 const program = fileURLToPath(new URL('steady-load-process.ts', import.meta.url));

@@ -322,7 +322,11 @@ export class ClientCalls {
     return { kind: 'done', context };
   }
 
-  #writeEnded(intended: IntendedWrite, attempt: WriteAttempt, result: CallResult<ReplicaWriteResponse>): Reply {
+  #writeEnded(
+    intended: IntendedWrite,
+    attempt: WriteAttempt,
+    result: CallResult<ReplicaWriteResponse>,
+  ): Reply {
     if (result.kind === 'failed') {
       this.recorder.writeFailed(attempt, result);
       return result;

@@ -14,8 +14,8 @@ import type {
   ImportRequest,
   ImportResponse,
 } from '../../src/gen/kindred/v1/export.ts';
-import { requestLimits } from '../support/grpc/request-limits.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
+import { requestLimits } from '../support/grpc/request-limits.ts';
 import type { CallOptions, CallResult } from './client-transport.ts';
 
 export interface ExportingTransport {

@@ -5,7 +5,6 @@
 
 import { credentials, Client as GrpcClient, Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { type Channel, createChannel } from 'nice-grpc';
-import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/status.ts';
 import type { Clock, Timers } from '../../src/env/env.ts';
 import {
   type BatchGetRequest,
@@ -30,6 +29,7 @@ import {
   type UpdateRequest,
   type UpdateResponse,
 } from '../../src/gen/kindred/v1/kv.ts';
+import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/status.ts';
 import type { CallOptions, CallResult, ClientTransport } from './client-transport.ts';
 
 export interface GrpcTransportOptions {

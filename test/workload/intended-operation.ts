@@ -1,7 +1,10 @@
 /** What a client is about to do, and the messages that say so. A retry sends the very same message. */
 
-import { blindWriteMessage, durabilityMessage, levelMessage } from '../../src/api/key-value/request-options.ts';
-import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
+import {
+  blindWriteMessage,
+  durabilityMessage,
+  levelMessage,
+} from '../../src/api/key-value/request-options.ts';
 import { assert } from '../../src/core/assert.ts';
 import type { Duration } from '../../src/gen/google/protobuf/duration.ts';
 import type {
@@ -20,6 +23,7 @@ import {
   type ReadOptions,
   type WriteOptions,
 } from '../../src/gen/kindred/v1/types.ts';
+import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
 import type { HistoryLevel, WriteAttempt } from '../checkers/history.ts';
 import type { HeldContext } from './history-recorder.ts';
 import { keyFields } from './key-text.ts';

@@ -1,6 +1,5 @@
 /** A client that deletes all keys of a range again and again, through any node, and writes to them all the while. */
 
-import { timestampOf } from '../../src/grpc-server/protobuf-time.ts';
 import type { Env } from '../../src/env/env.ts';
 import { GetRequest, type GetResponse, PutRequest } from '../../src/gen/kindred/v1/kv.ts';
 import {
@@ -11,6 +10,7 @@ import {
   type StartDeleteResponse,
 } from '../../src/gen/kindred/v1/operation.ts';
 import { ConsistencyLevel, ReadOptions, WriteOptions } from '../../src/gen/kindred/v1/types.ts';
+import { timestampOf } from '../../src/grpc-server/protobuf-time.ts';
 import { KeptValues } from '../checkers/deletions-keep-later.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import type { CallOptions, CallResult, ClientTransport } from './client-transport.ts';
@@ -71,7 +71,8 @@ export class RangeDeleter {
     const id = started.response.operation?.id ?? '';
     for (let isRunning = true; isRunning; await this.#pause(200)) {
       const seen = await transport.operation(GetOperationRequest.create({ id }), { timeoutMs });
-      isRunning = seen.kind === 'failed' || seen.response.operation?.state === LongRunning_State.STATE_RUNNING;
+      isRunning =
+        seen.kind === 'failed' || seen.response.operation?.state === LongRunning_State.STATE_RUNNING;
     }
     const left: string[] = [];
     for (const key of this.#keys) {

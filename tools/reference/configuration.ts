@@ -1,7 +1,7 @@
 /** Generates the tables of docs/reference/configuration.md from the schema and the doc comments of `Config`. */
 
 import { readFileSync } from 'node:fs';
-import { type Setting, knobs } from '../../src/config/schema.ts';
+import { knobs, type Setting } from '../../src/config/schema.ts';
 import { paragraph, table } from './markdown.ts';
 
 const source = ['config/config', 'config/tls-config', 'config/access-config', 'core/layout/bucket']

@@ -149,7 +149,9 @@ test('each write has a request id and the options of the batch, unless it has it
     },
   });
   const write = { kind: 'put', bucket: 'b', key: 'k', value: 'v' } as const;
-  for await (const _ of clientOf([responses]).batchWrite([write, { ...write, replicas: 3 }], { replicas: 2 }));
+  for await (const _ of clientOf([responses]).batchWrite([write, { ...write, replicas: 3 }], {
+    replicas: 2,
+  }));
   expect(sent).toEqual(['2 16', '3 16']);
 });
 

@@ -156,7 +156,9 @@ describe('a cluster of three nodes', () => {
   test('direct routing sends each key to its first home', async () => {
     using direct = new Client(endpoints.slice(0, 1), { directRouting: true, timeoutMs: 30_000 });
     const keys = Array.from({ length: 30 }, (_, i) => `direct/${i}`);
-    const replicas = await Promise.all(keys.map(async (key) => (await direct.locate('default', key)).homes[0]));
+    const replicas = await Promise.all(
+      keys.map(async (key) => (await direct.locate('default', key)).homes[0]),
+    );
     expect(new Set(replicas).size).toBe(3);
     // The connections to nodes that it has just learned of take a moment.
     await expect

@@ -1,7 +1,5 @@
 /** AccessService: shows and changes who may do what, and tells callers who they are. */
 
-import { microsOfTimestamp, timestampOf } from '../../grpc-server/protobuf-time.ts';
-import { type Service, service } from '../../grpc-server/service.ts';
 import {
   type AccessMode,
   type AccessToken,
@@ -23,6 +21,8 @@ import {
   type AccessToken as WireToken,
   Verb as WireVerb,
 } from '../../gen/kindred/v1/access.ts';
+import { microsOfTimestamp, timestampOf } from '../../grpc-server/protobuf-time.ts';
+import { type Service, service } from '../../grpc-server/service.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Administration } from '../../reconfiguration/admin/administration.ts';
 import { accepted } from './accepted-change.ts';

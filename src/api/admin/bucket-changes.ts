@@ -4,10 +4,10 @@ import { parse } from 'yaml';
 import { asWritten } from '../../config/config.ts';
 import { ConfigError } from '../../config/config-error.ts';
 import { parseConfig } from '../../config/parse-config.ts';
-import { invalid, OperationError } from '../../core/coordinator/failure.ts';
-import type { Bucket } from '../../core/layout/bucket.ts';
 import { type BucketSettings, copiesProblem } from '../../core/cluster-map/change-bucket.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { invalid, OperationError } from '../../core/coordinator/failure.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
 import { checkBucketName } from '../key-value/named-key.ts';
 
 type Settings = Readonly<Record<string, string>>;

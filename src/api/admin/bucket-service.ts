@@ -1,7 +1,5 @@
 /** BucketService: shows the buckets. */
 
-import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
-import { type Service, service } from '../../grpc-server/service.ts';
 import { onAnything } from '../../core/access/permission.ts';
 import { grouped, invalid } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -13,8 +11,15 @@ import {
   type ListBucketsResponse,
   type Bucket as WireBucket,
 } from '../../gen/kindred/v1/bucket.ts';
+import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
+import { type Service, service } from '../../grpc-server/service.ts';
 import { checkBucketName, namedBucket } from '../key-value/named-key.ts';
-import { blindWriteMessage, durabilityMessage, handoffMessage, levelMessage } from '../key-value/request-options.ts';
+import {
+  blindWriteMessage,
+  durabilityMessage,
+  handoffMessage,
+  levelMessage,
+} from '../key-value/request-options.ts';
 
 /** Most buckets in one page of ListBuckets. */
 const pageSizeMax = 1000;

@@ -2,8 +2,8 @@
 
 import { createChannel, createClientFactory, type Metadata } from 'nice-grpc';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { failureOf } from '../../../test/support/grpc/client-port.ts';
 import { FakeAdministration, startClusterPort } from '../../../test/support/fakes/fake-administration.ts';
+import { failureOf } from '../../../test/support/grpc/client-port.ts';
 import { parseConfig } from '../../config/parse-config.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';

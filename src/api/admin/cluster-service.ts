@@ -1,12 +1,10 @@
 /** ClusterService: plans, applies and aborts changes of the members, recovers the cluster, shows how far a change is, and creates buckets. */
 
-import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
-import { type Call, type Service, service } from '../../grpc-server/service.ts';
 import { asWritten } from '../../config/config.ts';
 import { onBucket, onCluster } from '../../core/access/permission.ts';
+import type { ChangeStep, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
 import { nodeId } from '../../core/identity.ts';
-import type { ChangeStep, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
 import {
   type BucketCopies,
@@ -20,6 +18,8 @@ import {
   type ChangePlan as WirePlan,
   ChangeStep as WireStep,
 } from '../../gen/kindred/v1/cluster.ts';
+import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
+import { type Call, type Service, service } from '../../grpc-server/service.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type {
   Administration,
@@ -28,9 +28,9 @@ import type {
   MemberStatus,
   ObservedChange,
 } from '../../reconfiguration/admin/administration.ts';
+import { namedBucket } from '../key-value/named-key.ts';
 import { accepted } from './accepted-change.ts';
 import { type CarriedBytes, newBucket, newSettings } from './bucket-changes.ts';
-import { namedBucket } from '../key-value/named-key.ts';
 
 export interface ClusterDependencies {
   readonly administration: Administration;

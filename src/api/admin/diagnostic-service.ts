@@ -1,8 +1,6 @@
 /** DiagnosticService: shows what each replica of a key holds, how far replicas differ, and how this node is doing. Changes nothing. */
 
 import { status } from '@grpc/grpc-js';
-import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
-import { type Call, type Service, service } from '../../grpc-server/service.ts';
 import type { Coordination, ReplicaView } from '../../coordinator/operation.ts';
 import { keyTarget, onBucketOrAll, onCluster, onKey } from '../../core/access/permission.ts';
 import { dotText, type VectorClock } from '../../core/causality/clocks.ts';
@@ -28,11 +26,13 @@ import {
   type ReplicaView as WireView,
 } from '../../gen/kindred/v1/diagnostic.ts';
 import { type ItemStatus, Value, type Version as WireVersion } from '../../gen/kindred/v1/types.ts';
-import { drawKeys, measureDivergence, type SampledStore } from './divergence.ts';
-import { hotSpotsResponse } from './hot-spots.ts';
+import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
+import { type Call, type Service, service } from '../../grpc-server/service.ts';
 import { mergedVersion } from '../key-value/merged-value.ts';
 import { type KeyLimits, namedBucket, namedKey } from '../key-value/named-key.ts';
 import { versionMessage } from '../key-value/read-response.ts';
+import { drawKeys, measureDivergence, type SampledStore } from './divergence.ts';
+import { hotSpotsResponse } from './hot-spots.ts';
 import { nodeMessage, nodeStateMessage, type TopologyDependencies } from './topology-service.ts';
 
 /** How a node is doing. `gauges` are figures by name, with the unit at the end. `alarms` are sentences about what needs attention. */
@@ -78,7 +78,9 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         for (const { response } of views) {
           if (response.kind !== 'found') continue;
           merged =
-            merged === undefined ? response.record : mergeRecords(merged, response.record, bucket.conflictPolicy);
+            merged === undefined
+              ? response.record
+              : mergeRecords(merged, response.record, bucket.conflictPolicy);
         }
         return {
           replicas: views.map((view) => ({

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { bucketOf } from '../../../test/support/services/comparable-replica.ts';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { bucketOf } from '../../../test/support/services/comparable-replica.ts';
 import type { ReplicaView } from '../../coordinator/operation.ts';
 import type { Version, VersionedRecord } from '../../core/causality/record.ts';
 import { nodeId, type PartitionId, partitionId, replicaId } from '../../core/identity.ts';

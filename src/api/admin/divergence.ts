@@ -145,7 +145,8 @@ export function compareViews(
     }
     // Of an update, only the time of the latest change is known.
     const { state, clock = emptyClock } = merged ?? {};
-    if (state === undefined || (response.kind === 'found' && descends(response.record.clock, clock))) continue;
+    if (state === undefined || (response.kind === 'found' && descends(response.record.clock, clock)))
+      continue;
     if (lackedSinceMicros === undefined || state.changedAt < lackedSinceMicros)
       lackedSinceMicros = state.changedAt;
   }

@@ -1,10 +1,10 @@
 /** GetHotSpots: what this node is busy with, for people. */
 
-import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
 import { grouped, invalid } from '../../core/coordinator/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import type { HotName, HotSpots } from '../../core/traffic/hot-spots.ts';
 import type { GetHotSpotsRequest, GetHotSpotsResponse, HotKey } from '../../gen/kindred/v1/diagnostic.ts';
+import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
 
 const limitDefault = 10;
 const limitMax = 100;

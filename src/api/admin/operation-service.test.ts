@@ -2,6 +2,7 @@
 
 import { createChannel, createClientFactory, type Metadata } from 'nice-grpc';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { until } from '../../../test/support/clusters/real-cluster.ts';
 import {
   type ClientPort,
   clientsOf,
@@ -10,9 +11,6 @@ import {
   testBucket,
 } from '../../../test/support/grpc/client-port.ts';
 import { memoryScans } from '../../../test/support/services/memory-scans.ts';
-import { until } from '../../../test/support/clusters/real-cluster.ts';
-import { Admission } from '../../grpc-server/admission.ts';
-import { type ClientServer, startServer } from '../../grpc-server/server.ts';
 import { nodeId } from '../../core/identity.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import { systemEnv } from '../../env/system-env.ts';
@@ -24,6 +22,8 @@ import {
   OperationServiceDefinition,
 } from '../../gen/kindred/v1/operation.ts';
 import { ErrorReason } from '../../gen/kindred/v1/types.ts';
+import { Admission } from '../../grpc-server/admission.ts';
+import { type ClientServer, startServer } from '../../grpc-server/server.ts';
 import { Operations } from '../../repair/operations.ts';
 import { operationService } from './operation-service.ts';
 

@@ -1,8 +1,6 @@
 /** OperationService: starts, shows and cancels repairs of what this node holds, and deletions of many keys. */
 
 import { status } from '@grpc/grpc-js';
-import { timestampOf } from '../../grpc-server/protobuf-time.ts';
-import { type Service, type StreamingCall, service } from '../../grpc-server/service.ts';
 import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../../core/access/permission.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
@@ -16,6 +14,8 @@ import {
   type StartRepairRequest,
 } from '../../gen/kindred/v1/operation.ts';
 import { ErrorReason, type ItemStatus, WriteOutcome } from '../../gen/kindred/v1/types.ts';
+import { timestampOf } from '../../grpc-server/protobuf-time.ts';
+import { type Service, type StreamingCall, service } from '../../grpc-server/service.ts';
 import type {
   OperationScope,
   OperationState,
@@ -24,8 +24,8 @@ import type {
   Started,
 } from '../../repair/operations.ts';
 import { type RepairDependencies, runRepair } from '../../repair/repair-operation.ts';
-import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from '../scan/delete-range.ts';
 import { namedBucket } from '../key-value/named-key.ts';
+import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from '../scan/delete-range.ts';
 
 export interface OperationServiceDependencies {
   readonly self: NodeId;

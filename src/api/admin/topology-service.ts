@@ -1,7 +1,5 @@
 /** TopologyService: shows the nodes of the cluster and where keys live, as this node sees them. */
 
-import { durationOfMs, timestampOf } from '../../grpc-server/protobuf-time.ts';
-import { type Service, type StreamingCall, service } from '../../grpc-server/service.ts';
 import { onAnything, onKey } from '../../core/access/permission.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -24,6 +22,8 @@ import {
   TopologyServiceDefinition,
   type WatchTopologyResponse,
 } from '../../gen/kindred/v1/topology.ts';
+import { durationOfMs, timestampOf } from '../../grpc-server/protobuf-time.ts';
+import { type Service, type StreamingCall, service } from '../../grpc-server/service.ts';
 import { type KeyLimits, namedBucket, namedKey } from '../key-value/named-key.ts';
 
 /** One node, as this node sees it. */

@@ -1,6 +1,11 @@
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { type ClientPort, type Clients, clientsOf, startClientPort } from '../../../test/support/grpc/client-port.ts';
+import {
+  type ClientPort,
+  type Clients,
+  clientsOf,
+  startClientPort,
+} from '../../../test/support/grpc/client-port.ts';
 import { dataOf, text } from '../../../test/support/services/key-value.ts';
 import { WriteOptions } from '../../gen/kindred/v1/types.ts';
 import { itemRequestId } from './batch.ts';

@@ -1,6 +1,5 @@
 /** Batches: independent items, of which a limited number is processed at once. Each is answered as soon as it is done. */
 
-import type { StreamingCall } from '../../grpc-server/service.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { grouped, invalid, tooLarge } from '../../core/coordinator/failure.ts';
 import type {
@@ -11,6 +10,7 @@ import type {
   Mutation,
 } from '../../gen/kindred/v1/kv.ts';
 import type { WriteOptions } from '../../gen/kindred/v1/types.ts';
+import type { StreamingCall } from '../../grpc-server/service.ts';
 import { type ForwardedOperations, oneOf } from './forwarded-operation.ts';
 import { fromClient, type OperationTable } from './operation.ts';
 import { requestIdBytes, requestIdOf } from './request-options.ts';

@@ -1,5 +1,10 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { type ClientPort, type Clients, clientsOf, startClientPort } from '../../../test/support/grpc/client-port.ts';
+import {
+  type ClientPort,
+  type Clients,
+  clientsOf,
+  startClientPort,
+} from '../../../test/support/grpc/client-port.ts';
 import { dataOf, key, text } from '../../../test/support/services/key-value.ts';
 
 let port: ClientPort;

@@ -3,12 +3,12 @@
  * Each can fail alone, so failures are results and not rejections.
  */
 
-import { type Attempt, itemStatusOf, reasonText } from '../../grpc-server/status.ts';
-import { codeText } from '../../grpc-server/status-code.ts';
 import { type Failure, invalid } from '../../core/coordinator/failure.ts';
 import { NotLeadingError } from '../../core/linearizable/not-leading.ts';
 import type { Operation, OperationResult } from '../../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
+import { type Attempt, itemStatusOf, reasonText } from '../../grpc-server/status.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
 import {
   type Circumstances,
   type ClientOperation,

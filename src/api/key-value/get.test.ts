@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { contextTokens } from '../../../test/support/context-tokens.ts';
 import {
   type ClientPort,
   type Clients,
@@ -6,13 +7,12 @@ import {
   failureOf,
   startClientPort,
 } from '../../../test/support/grpc/client-port.ts';
-import { contextTokens } from '../../../test/support/context-tokens.ts';
 import { dataOf, key, text } from '../../../test/support/services/key-value.ts';
-import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 import type { Version, VersionedRecord } from '../../core/causality/record.ts';
 import { replicaId } from '../../core/identity.ts';
 import { recordKeyOf } from '../../core/layout/record-key.ts';
 import { ConflictMode } from '../../gen/kindred/v1/types.ts';
+import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { getResponseOf, latestOf, readStateOf, versionMessage } from './read-response.ts';
 import { encodeValue } from './stored-value.ts';
 

@@ -1,16 +1,17 @@
 /** KeyValueService: the table of all operations on keys, and the ways in which requests arrive. */
 
+import type { LimitConfig } from '../../config/config.ts';
+import { KeyValueServiceDefinition, Operation, OperationResult } from '../../gen/kindred/v1/kv.ts';
 import type { Admission } from '../../grpc-server/admission.ts';
 import type { DeadlineOptions } from '../../grpc-server/deadline.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { type Call, type Handlers, type Service, service } from '../../grpc-server/service.ts';
-import type { LimitConfig } from '../../config/config.ts';
-import { KeyValueServiceDefinition, Operation, OperationResult } from '../../gen/kindred/v1/kv.ts';
 import type { PassedOn } from '../../linearizable/key-operation.ts';
-import { batchGet, batchWrite, type MutationName } from './batch.ts';
-import { type ForwardedName, ForwardedOperations } from './forwarded-operation.ts';
-import { deletion } from './delete.ts';
+import { scan, scanPermission } from '../scan/scan.ts';
 import type { ScanDependencies } from '../scan/scan-stream.ts';
+import { batchGet, batchWrite, type MutationName } from './batch.ts';
+import { deletion } from './delete.ts';
+import { type ForwardedName, ForwardedOperations } from './forwarded-operation.ts';
 import { get } from './get.ts';
 import {
   type ClientOperation,
@@ -23,7 +24,6 @@ import {
 } from './operation.ts';
 import { Pipeline } from './pipeline.ts';
 import { put } from './put.ts';
-import { scan, scanPermission } from '../scan/scan.ts';
 import { touch } from './touch.ts';
 import { update } from './update.ts';
 import { getWriteOutcome } from './write-outcome.ts';

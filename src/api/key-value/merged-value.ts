@@ -1,11 +1,11 @@
 /** Values that merge by themselves, in the form that clients see. */
 
-import { encodeMessage } from '../../grpc-server/encode-message.ts';
-import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { type FieldValue, type Path, valuesOf } from '../../core/crdt/fields.ts';
 import { isLiveState, type TypedState } from '../../core/crdt/typed-state.ts';
 import type { UpdateResponse } from '../../gen/kindred/v1/kv.ts';
 import { MergedValue, Value, type Version } from '../../gen/kindred/v1/types.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 
 /** The value of a key that has this state and has not expired. */
 export function mergedValueOf(state: TypedState): MergedValue {

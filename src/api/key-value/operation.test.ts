@@ -8,8 +8,8 @@ import {
   failureOf,
   startClientPort,
 } from '../../../test/support/grpc/client-port.ts';
-import { addSibling, key, text } from '../../../test/support/services/key-value.ts';
 import { requestLimits } from '../../../test/support/grpc/request-limits.ts';
+import { addSibling, key, text } from '../../../test/support/services/key-value.ts';
 import type { AuditEvent } from '../../access/audit-log.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { nodeId } from '../../core/identity.ts';

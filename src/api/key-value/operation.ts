@@ -7,18 +7,13 @@
  */
 
 import type { AuditLog } from '../../access/audit-log.ts';
-import { encodeMessage } from '../../grpc-server/encode-message.ts';
-import type { Call } from '../../grpc-server/service.ts';
-import {
-  type Attempt,
-  itemStatusOfError,
-  type ReportIncident,
-  reasonText,
-  StatusError,
-} from '../../grpc-server/status.ts';
-import { codeText } from '../../grpc-server/status-code.ts';
 import type { LimitConfig } from '../../config/config.ts';
-import type { Coordination, ReadOperation, WriteOperation, WriteResult } from '../../coordinator/operation.ts';
+import type {
+  Coordination,
+  ReadOperation,
+  WriteOperation,
+  WriteResult,
+} from '../../coordinator/operation.ts';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
 import { keyTarget, type Verb } from '../../core/access/permission.ts';
 import type { ClientIntent } from '../../core/causality/coordinated-update.ts';
@@ -40,6 +35,16 @@ import {
   type WriteOptions,
   WriteOutcome,
 } from '../../gen/kindred/v1/types.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import type { Call } from '../../grpc-server/service.ts';
+import {
+  type Attempt,
+  itemStatusOfError,
+  type ReportIncident,
+  reasonText,
+  StatusError,
+} from '../../grpc-server/status.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
 import type { KeyOperation, KeyOperations, PassedOn } from '../../linearizable/key-operation.ts';
 import type { Metrics } from '../../observe/metrics.ts';
 import { movedBytes } from '../admin/moved-bytes.ts';

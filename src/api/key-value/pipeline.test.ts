@@ -174,7 +174,9 @@ test('a full node holds pipelines back and refuses nobody on them', async () => 
     })
     .toBe(300);
   await Promise.all(responses.map(({ done }) => done));
-  expect(responses.flatMap(({ results }) => results).filter(({ status }) => status !== undefined)).toEqual([]);
+  expect(responses.flatMap(({ results }) => results).filter(({ status }) => status !== undefined)).toEqual(
+    [],
+  );
 });
 
 test('an id in flight cannot be used again; afterwards it can', async () => {

@@ -6,16 +6,21 @@
  * or while the node is full. HTTP/2's flow control then holds the client back, so at most one message waits on the node.
  */
 
-import type { Admission } from '../../grpc-server/admission.ts';
-import { type DeadlineOptions, workMs } from '../../grpc-server/deadline.ts';
-import { microsOfDuration } from '../../grpc-server/protobuf-time.ts';
-import type { DuplexCall, DuplexListener } from '../../grpc-server/service.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
 import { RenewedSet } from '../../core/renewed-map.ts';
 import type { Env } from '../../env/env.ts';
-import type { Operation, OperationResult, PipelineRequest, PipelineResponse } from '../../gen/kindred/v1/kv.ts';
+import type {
+  Operation,
+  OperationResult,
+  PipelineRequest,
+  PipelineResponse,
+} from '../../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
+import type { Admission } from '../../grpc-server/admission.ts';
+import { type DeadlineOptions, workMs } from '../../grpc-server/deadline.ts';
+import { microsOfDuration } from '../../grpc-server/protobuf-time.ts';
+import type { DuplexCall, DuplexListener } from '../../grpc-server/service.ts';
 import type { ForwardedOperations } from './forwarded-operation.ts';
 import { weightOfValue } from './merged-value.ts';
 import { type Circumstances, fromClient } from './operation.ts';

@@ -1,6 +1,5 @@
 /** Records as clients see them: for Get and Touch, and for diagnosis. */
 
-import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 import {
   compareWritten,
   contextOf,
@@ -15,6 +14,7 @@ import { OperationError } from '../../core/coordinator/failure.ts';
 import type { TypedState } from '../../core/crdt/typed-state.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { Value, type Version as WireVersion } from '../../gen/kindred/v1/types.ts';
+import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { mergedVersion } from './merged-value.ts';
 
 /** What a read does if the key holds several concurrent versions. */

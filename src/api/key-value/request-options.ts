@@ -6,13 +6,12 @@
  * Functions that read a request throw OperationError, which names the field.
  */
 
-import { microsOfDuration, microsOfTimestamp } from '../../grpc-server/protobuf-time.ts';
 import type { Causality, Expiry } from '../../core/causality/coordinated-write.ts';
 import type { CausalContext } from '../../core/causality/record.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import {
-  responsesNeeded,
   type ConsistencyLevel,
+  responsesNeeded,
   type Strength,
 } from '../../core/coordinator/consistency-level.ts';
 import { grouped, invalid, type OperationError } from '../../core/coordinator/failure.ts';
@@ -25,6 +24,7 @@ import {
   Handoff as WireHandoff,
   ConsistencyLevel as WireLevel,
 } from '../../gen/kindred/v1/types.ts';
+import { microsOfDuration, microsOfTimestamp } from '../../grpc-server/protobuf-time.ts';
 
 // ---- levels --------------------------------------------------------------------------------
 

@@ -1,10 +1,10 @@
 /** Values of clients: their limits, and how they are stored. */
 
-import { encodeMessage, finish, takeWriter } from '../../grpc-server/encode-message.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { ByteWriter, varintLength } from '../../core/binary.ts';
 import { tooLarge } from '../../core/coordinator/failure.ts';
 import { Value } from '../../gen/kindred/v1/types.ts';
+import { encodeMessage, finish, takeWriter } from '../../grpc-server/encode-message.ts';
 
 /** Longest `Value.content_type`, in bytes of UTF-8. */
 const contentTypeBytesMax = 255;

@@ -9,8 +9,13 @@
 import type { ReadOperation, WriteOperation, WriteResult } from '../../coordinator/operation.ts';
 import type { ClientIntent, UpdateIntent } from '../../core/causality/coordinated-update.ts';
 import type { WriteIntent } from '../../core/causality/coordinated-write.ts';
-import { type CausalContext, contextAfterWrite, contextOf, emptyContext } from '../../core/causality/record.ts';
-import { responsesNeeded, quorumOf, type Strength } from '../../core/coordinator/consistency-level.ts';
+import {
+  type CausalContext,
+  contextAfterWrite,
+  contextOf,
+  emptyContext,
+} from '../../core/causality/record.ts';
+import { quorumOf, responsesNeeded, type Strength } from '../../core/coordinator/consistency-level.ts';
 import { invalid, OperationError } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { TouchResponse } from '../../gen/kindred/v1/kv.ts';
@@ -18,8 +23,8 @@ import { touchLinearizable } from '../linearizable/linearizable-touch.ts';
 import type { ClientOperation, OperationDependencies } from './operation.ts';
 import { readStateOf } from './read-response.ts';
 import { expiryOf, requestIdOf } from './request-options.ts';
-import { writeReportMessage } from './write-response.ts';
 import { readAfterFound } from './write-outcome.ts';
+import { writeReportMessage } from './write-response.ts';
 
 /** A touch reads the key at most this often while other clients write it. */
 const attemptsMax = 5;

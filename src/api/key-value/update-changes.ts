@@ -10,7 +10,11 @@ import type { SetChange } from '../../core/crdt/or-set.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { ContentChange } from '../../core/linearizable/key-content.ts';
 import type { TotalChange } from '../../core/linearizable/running-totals.ts';
-import type { RunningTotal, Change as WireChange, SetChange as WireSetChange } from '../../gen/kindred/v1/kv.ts';
+import type {
+  RunningTotal,
+  Change as WireChange,
+  SetChange as WireSetChange,
+} from '../../gen/kindred/v1/kv.ts';
 import { checkValue, encodeValue } from './stored-value.ts';
 
 /** The most changes in one update. */

@@ -1,9 +1,9 @@
 /** Update: changes a value that merges by itself. */
 
-import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import type { UpdateIntent } from '../../core/causality/coordinated-update.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { type Change, Operation, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { updateLinearizable } from '../linearizable/linearizable-update.ts';
 import { responseValue } from './merged-value.ts';
 import type { ClientOperation } from './operation.ts';

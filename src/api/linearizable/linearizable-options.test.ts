@@ -9,12 +9,12 @@ import {
   startClientPort,
   testBucket,
 } from '../../../test/support/grpc/client-port.ts';
-import { reasonText } from '../../grpc-server/status.ts';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
 import { nodeId } from '../../core/identity.ts';
-import { absentSince } from '../../core/linearizable/linearizable-record.ts';
 import type { KeyRequest } from '../../core/linearizable/key-request.ts';
+import { absentSince } from '../../core/linearizable/linearizable-record.ts';
 import { BlindWrite, ConsistencyLevel, Durability, Handoff } from '../../gen/kindred/v1/types.ts';
+import { reasonText } from '../../grpc-server/status.ts';
 
 const asked: KeyRequest[] = [];
 let mayRead = true;

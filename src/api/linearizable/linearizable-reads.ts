@@ -1,13 +1,11 @@
 /** Get and GetWriteOutcome in linearizable buckets. */
 
-import { encodeMessage } from '../../grpc-server/encode-message.ts';
-import { StatusError } from '../../grpc-server/status.ts';
 import { emptyContext } from '../../core/causality/record.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
-import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { findRequest } from '../../core/linearizable/applied-requests.ts';
 import { revisionUnder } from '../../core/linearizable/key-request.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { contextOfRevision, dotOfRevision } from '../../core/linearizable/revision-context.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import { digest64 } from '../../env/xxhash.ts';
@@ -19,11 +17,13 @@ import {
   OperationResult,
 } from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, type ReadOptions } from '../../gen/kindred/v1/types.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { StatusError } from '../../grpc-server/status.ts';
 import type { KeyReport } from '../../linearizable/key-operation.ts';
-import { checkReadOptions } from './linearizable-options.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
 import type { OperationDependencies, OperationRun } from '../key-value/operation.ts';
 import { getResponseOf } from '../key-value/read-response.ts';
+import { checkReadOptions } from './linearizable-options.ts';
 
 /** The pause before looking again for the outcome of a write while others write the key. */
 const pauseMs = 5;

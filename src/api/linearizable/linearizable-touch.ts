@@ -3,14 +3,14 @@
  * lock early.
  */
 
-import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import type { ChangedValue } from '../../core/linearizable/key-request.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { contextOfRevision } from '../../core/linearizable/revision-context.ts';
 import type { TouchRequest, TouchResponse } from '../../gen/kindred/v1/kv.ts';
-import { bodySum, expiresAt, writeChoices } from './linearizable-options.ts';
-import { rejection, reportMessage } from './linearizable-writes.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
 import type { OperationRun } from '../key-value/operation.ts';
+import { bodySum, expiresAt, writeChoices } from './linearizable-options.ts';
+import { rejection, reportMessage } from './linearizable-writes.ts';
 
 export async function touchLinearizable(
   { context, expiry, options }: TouchRequest,

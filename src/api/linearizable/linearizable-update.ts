@@ -2,20 +2,20 @@
 
 import { bytesInPlaceMax } from '../../core/causality/record-growth.ts';
 import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
-import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { type ContentChange, encodeContent, updateContent } from '../../core/linearizable/key-content.ts';
 import type { ChangedValue, KeyRequest } from '../../core/linearizable/key-request.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { contextOfRevision, dotOfRevision } from '../../core/linearizable/revision-context.ts';
 import type { TotalRejection } from '../../core/linearizable/running-totals.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import type { UpdateRequest, UpdateResponse } from '../../gen/kindred/v1/kv.ts';
-import { expiresAt, writeChoices } from './linearizable-options.ts';
-import { rejection, reportMessage, typeMismatch } from './linearizable-writes.ts';
 import { responseValue } from '../key-value/merged-value.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
 import type { OperationRun } from '../key-value/operation.ts';
 import type { WireExpiry } from '../key-value/request-options.ts';
 import { writerIdOf } from '../key-value/update-changes.ts';
+import { expiresAt, writeChoices } from './linearizable-options.ts';
+import { rejection, reportMessage, typeMismatch } from './linearizable-writes.ts';
 
 /** Why an update changes nothing. */
 type Rejection =
@@ -82,7 +82,11 @@ export async function updateLinearizable(
   };
   const result = await node.keyOperations.execute(run.keyOperation(key, request));
   if (result.kind === 'forwarded') return run.forwarded(result);
-  const response = (state: LinearizableRecord | undefined, revision: number, isReplayed: boolean): UpdateResponse => {
+  const response = (
+    state: LinearizableRecord | undefined,
+    revision: number,
+    isReplayed: boolean,
+  ): UpdateResponse => {
     if (isReplayed) metrics.replayedWrites.add();
     return {
       value: state && responseValue(shownRecord({ ...state, revision }).state, 0),

@@ -1,20 +1,20 @@
 /** Put and Delete in linearizable buckets. */
 
 import { OperationError } from '../../core/coordinator/failure.ts';
-import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { decodeContent, encodeContent } from '../../core/linearizable/key-content.ts';
 import type { ChangedValue } from '../../core/linearizable/key-request.ts';
+import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import { contextOfRevision, dotOfRevision } from '../../core/linearizable/revision-context.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import type { DeleteRequest, DeleteResponse, PutRequest, PutResponse } from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, type Value, type WriteReport } from '../../gen/kindred/v1/types.ts';
 import type { KeyReport, KeyResult } from '../../linearizable/key-operation.ts';
-import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
-import { stateResponse } from './linearizable-reads.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
 import { hasRequestId, type OperationRun } from '../key-value/operation.ts';
 import { expiryOf } from '../key-value/request-options.ts';
 import { encodeValue } from '../key-value/stored-value.ts';
+import { bodySum, expiresAt, type WriteChoices, writeChoices } from './linearizable-options.ts';
+import { stateResponse } from './linearizable-reads.ts';
 
 export async function putLinearizable(
   request: PutRequest,

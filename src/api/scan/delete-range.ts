@@ -3,7 +3,6 @@
  * after that stay. The deletion may be stopped and started again at any time.
  */
 
-import { microsOfTimestamp } from '../../grpc-server/protobuf-time.ts';
 import { quorumAtLeast, type Strength } from '../../core/coordinator/consistency-level.ts';
 import { grouped, invalid } from '../../core/coordinator/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
@@ -13,15 +12,16 @@ import type { Env } from '../../env/env.ts';
 import { DeleteRequest, type GetResponse } from '../../gen/kindred/v1/kv.ts';
 import type { StartDeleteRequest } from '../../gen/kindred/v1/operation.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
+import { microsOfTimestamp } from '../../grpc-server/protobuf-time.ts';
 import type { OperationRun } from '../../repair/operations.ts';
 import { slowerThrottle } from '../../repair/slower-throttle.ts';
 import type { FoundKey } from '../../scan/partition-scan.ts';
 import { scanStart } from '../../scan/range-scan.ts';
 import type { ForwardedOperations } from '../key-value/forwarded-operation.ts';
+import type { OperationDependencies } from '../key-value/operation.ts';
+import { type NamedRange, namedRange } from './named-range.ts';
 import { ScanResponses } from './scan-responses.ts';
 import type { ScanDependencies } from './scan-stream.ts';
-import { type NamedRange, namedRange } from './named-range.ts';
-import type { OperationDependencies } from '../key-value/operation.ts';
 
 export interface DeleteRangeDependencies {
   readonly node: OperationDependencies;

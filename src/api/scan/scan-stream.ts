@@ -3,7 +3,6 @@
  * row is.
  */
 
-import type { StreamingCall } from '../../grpc-server/service.ts';
 import type { Strength } from '../../core/coordinator/consistency-level.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { partitionId } from '../../core/identity.ts';
@@ -11,6 +10,7 @@ import { endOfGroup } from '../../core/scan/first-of-groups.ts';
 import { endOfRange, fractionDone } from '../../core/scan/key-range.ts';
 import type { ScanPosition, ScanTokens } from '../../core/scan/resume-token.ts';
 import type { Env } from '../../env/env.ts';
+import type { StreamingCall } from '../../grpc-server/service.ts';
 import type { FoundKey } from '../../scan/partition-scan.ts';
 import { type ScanBucket, scanStart } from '../../scan/range-scan.ts';
 import type { NamedRange } from './named-range.ts';

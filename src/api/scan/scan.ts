@@ -1,9 +1,5 @@
 /** Scan: streams the keys of a range. */
 
-import { encodeMessage } from '../../grpc-server/encode-message.ts';
-import type { StreamingCall } from '../../grpc-server/service.ts';
-import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
-import { codeText } from '../../grpc-server/status-code.ts';
 import { type Permission, rangeTarget } from '../../core/access/permission.ts';
 import type { Strength } from '../../core/coordinator/consistency-level.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
@@ -19,19 +15,18 @@ import {
   type ScanRow,
 } from '../../gen/kindred/v1/kv.ts';
 import { ConflictMode, ReadOptions } from '../../gen/kindred/v1/types.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import type { StreamingCall } from '../../grpc-server/service.ts';
+import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
 import type { FoundKey } from '../../scan/partition-scan.ts';
-import { ScanResponses } from './scan-responses.ts';
-import {
-  type FoundRow,
-  FoundStream,
-  type FoundStreamOptions,
-  type ScanDependencies,
-} from './scan-stream.ts';
 import { conflictModeOf } from '../key-value/get.ts';
-import { checkReadOptions } from '../linearizable/linearizable-options.ts';
-import { type NamedRange, namedRange } from './named-range.ts';
 import type { OperationDependencies } from '../key-value/operation.ts';
 import { strengthOf, strengthText, unknownChoice } from '../key-value/request-options.ts';
+import { checkReadOptions } from '../linearizable/linearizable-options.ts';
+import { type NamedRange, namedRange } from './named-range.ts';
+import { ScanResponses } from './scan-responses.ts';
+import { type FoundRow, FoundStream, type FoundStreamOptions, type ScanDependencies } from './scan-stream.ts';
 
 /** A client that may read keys with some prefix may also list them. */
 export const scanPermission: Permission<ScanRequest> = {

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
-import { clientsOf, startClientPort } from '../../../test/support/grpc/client-port.ts';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import { memoryScans } from '../../../test/support/services/memory-scans.ts';
+import { clientsOf, startClientPort } from '../../../test/support/grpc/client-port.ts';
 import { requestLimits } from '../../../test/support/grpc/request-limits.ts';
-import type { StreamingCall } from '../../grpc-server/service.ts';
+import { memoryScans } from '../../../test/support/services/memory-scans.ts';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { ExportRequest, type ExportResponse } from '../../gen/kindred/v1/export.ts';
+import type { StreamingCall } from '../../grpc-server/service.ts';
 import { type ExportDependencies, exportRecords } from './export-records.ts';
 import { exportService } from './export-service.ts';
 

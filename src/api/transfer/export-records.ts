@@ -1,9 +1,5 @@
 /** Export: streams all that is stored of some keys. */
 
-import { encodeMessage } from '../../grpc-server/encode-message.ts';
-import type { StreamingCall } from '../../grpc-server/service.ts';
-import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
-import { codeText } from '../../grpc-server/status-code.ts';
 import type { Coordination } from '../../coordinator/operation.ts';
 import { type Permission, rangeTarget } from '../../core/access/permission.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
@@ -14,14 +10,18 @@ import { decodeLinearizableRecord } from '../../core/linearizable/linearizable-r
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { ExportedRecord, ExportRequest, type ExportResponse } from '../../gen/kindred/v1/export.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import type { StreamingCall } from '../../grpc-server/service.ts';
+import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
 import type { ForwardedOperations } from '../key-value/forwarded-operation.ts';
-import { exportedRecord, exportedValue } from './exported-record.ts';
-import { FoundStream, type FoundStreamOptions, type ScanDependencies } from '../scan/scan-stream.ts';
 import { mergedVersion } from '../key-value/merged-value.ts';
 import type { KeyLimits } from '../key-value/named-key.ts';
-import { namedRange } from '../scan/named-range.ts';
 import type { OperationDependencies } from '../key-value/operation.ts';
 import { versionMessage } from '../key-value/read-response.ts';
+import { namedRange } from '../scan/named-range.ts';
+import { FoundStream, type FoundStreamOptions, type ScanDependencies } from '../scan/scan-stream.ts';
+import { exportedRecord, exportedValue } from './exported-record.ts';
 
 export interface ExportDependencies
   extends Pick<OperationDependencies, 'env' | 'buckets' | 'layoutVersion' | 'reportIncident' | 'audit'> {

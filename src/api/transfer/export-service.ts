@@ -1,7 +1,7 @@
 /** ExportService: takes records out of the cluster, and brings them in. */
 
-import { type Service, service } from '../../grpc-server/service.ts';
 import { ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
+import { type Service, service } from '../../grpc-server/service.ts';
 import { type ExportDependencies, exportPermission, exportRecords } from './export-records.ts';
 import { type ImportDependencies, type ImportOptions, ImportRecords } from './import-records.ts';
 

@@ -1,7 +1,6 @@
 /** Records with all that replicas store of them, as messages, and back. */
 
 import { isDeepStrictEqual } from 'node:util';
-import { microsOfTimestamp, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { ByteMeter, ByteReader, ByteWriter, MalformedError } from '../../core/binary.ts';
 import { covers, type Dot, emptyClock, type VectorClock } from '../../core/causality/clocks.ts';
@@ -23,6 +22,7 @@ import { dotOfRevision } from '../../core/linearizable/revision-context.ts';
 import type { ExportedRecord, ExportedVersion } from '../../gen/kindred/v1/export.ts';
 import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { Value, type VectorClock as WireClock, Version as WireVersion } from '../../gen/kindred/v1/types.ts';
+import { microsOfTimestamp, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { changesTo } from '../key-value/merged-changes.ts';
 import { mergedVersion } from '../key-value/merged-value.ts';
 import { requestIdOf } from '../key-value/request-options.ts';

@@ -4,8 +4,6 @@
  */
 
 import { isDeepStrictEqual } from 'node:util';
-import { durationOfMs, timestampOf } from '../../grpc-server/protobuf-time.ts';
-import { StatusError } from '../../grpc-server/status.ts';
 import { equalBytes } from '../../core/bytes.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../../core/causality/record.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
@@ -19,6 +17,8 @@ import {
   UpdateRequest,
 } from '../../gen/kindred/v1/kv.ts';
 import { ErrorReason, MergedValue, Value } from '../../gen/kindred/v1/types.ts';
+import { durationOfMs, timestampOf } from '../../grpc-server/protobuf-time.ts';
+import { StatusError } from '../../grpc-server/status.ts';
 import type { ForwardedOperations } from '../key-value/forwarded-operation.ts';
 import { changesTo } from '../key-value/merged-changes.ts';
 import { mergedValueOf } from '../key-value/merged-value.ts';

@@ -3,11 +3,6 @@
  * reads nothing, so HTTP/2's flow control holds the client back.
  */
 
-import type { Admission } from '../../grpc-server/admission.ts';
-import { type DeadlineOptions, workMs } from '../../grpc-server/deadline.ts';
-import type { DuplexCall, DuplexListener } from '../../grpc-server/service.ts';
-import { type Attempt, itemStatusOf, itemStatusOfError, reasonText } from '../../grpc-server/status.ts';
-import { codeText } from '../../grpc-server/status-code.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import type { ImportOperation, ImportResult } from '../../coordinator/record-import.ts';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
@@ -22,12 +17,17 @@ import {
   type ImportResponse,
 } from '../../gen/kindred/v1/export.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
+import type { Admission } from '../../grpc-server/admission.ts';
+import { type DeadlineOptions, workMs } from '../../grpc-server/deadline.ts';
+import type { DuplexCall, DuplexListener } from '../../grpc-server/service.ts';
+import { type Attempt, itemStatusOf, itemStatusOfError, reasonText } from '../../grpc-server/status.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
 import type { ForwardedOperations } from '../key-value/forwarded-operation.ts';
-import { recordOfExport } from './exported-record.ts';
-import { importLinearizable } from './import-linearizable.ts';
 import { namedKey } from '../key-value/named-key.ts';
 import type { OperationDependencies } from '../key-value/operation.ts';
 import type { RevisionAdvance } from '../linearizable/revision-advance.ts';
+import { recordOfExport } from './exported-record.ts';
+import { importLinearizable } from './import-linearizable.ts';
 
 export interface ImportDependencies
   extends Pick<

@@ -1,11 +1,10 @@
 import { crc32 } from 'node:zlib';
 import { status } from '@grpc/grpc-js';
 import { expect, test } from 'vitest';
-import { testBucket } from '../../../test/support/grpc/client-port.ts';
 import { contextTokens } from '../../../test/support/context-tokens.ts';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { passUntil, scriptedReplicas } from '../../../test/support/fakes/scripted-replicas.ts';
-import type { StreamingCall } from '../../grpc-server/service.ts';
+import { testBucket } from '../../../test/support/grpc/client-port.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { recordKeyOf } from '../../core/layout/record-key.ts';
@@ -16,6 +15,7 @@ import { FollowChanges_Step as Step } from '../../gen/kindred/peer/v1/peer.ts';
 import { GetResponse, GetResponse_State, OperationResult } from '../../gen/kindred/v1/kv.ts';
 import { ErrorReason, KeyRange, Version } from '../../gen/kindred/v1/types.ts';
 import { WatchRequest, type WatchResponse } from '../../gen/kindred/v1/watch.ts';
+import type { StreamingCall } from '../../grpc-server/service.ts';
 import type { KeyOperations } from '../../linearizable/key-operation.ts';
 import { watchService } from './watch-service.ts';
 

@@ -1,10 +1,6 @@
 /** WatchService: tells clients what changes. src/watch decides which homes to follow, and what to do when one is lost. */
 
 import { status } from '@grpc/grpc-js';
-import { encodeMessage } from '../../grpc-server/encode-message.ts';
-import { timestampOf } from '../../grpc-server/protobuf-time.ts';
-import { type Service, type StreamingCall, service } from '../../grpc-server/service.ts';
-import { itemStatusOf, StatusError } from '../../grpc-server/status.ts';
 import { keyTarget, rangeTarget, type Target } from '../../core/access/permission.ts';
 import { type ContextTokens, decodeRecord } from '../../core/causality/record-codec.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
@@ -22,12 +18,16 @@ import {
   type WatchResponse,
   WatchServiceDefinition,
 } from '../../gen/kindred/v1/watch.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { timestampOf } from '../../grpc-server/protobuf-time.ts';
+import { type Service, type StreamingCall, service } from '../../grpc-server/service.ts';
+import { itemStatusOf, StatusError } from '../../grpc-server/status.ts';
 import type { KeyOperations } from '../../linearizable/key-operation.ts';
 import { runWatch } from '../../watch/watch-run.ts';
 import type { WatchDependencies, WatchMessage } from '../../watch/watcher.ts';
-import { stateResponse } from '../linearizable/linearizable-reads.ts';
 import type { KeyLimits } from '../key-value/named-key.ts';
 import { getResponseOf } from '../key-value/read-response.ts';
+import { stateResponse } from '../linearizable/linearizable-reads.ts';
 import { type WatchTarget, watchTarget } from './watch-target.ts';
 
 export interface WatchServiceDependencies {

@@ -5,11 +5,11 @@
 
 import { isIPv6 } from 'node:net';
 import { hostProblem } from '../../config/host.ts';
-import type { StreamEnds } from './response-stream.ts';
+import { UsageError } from '../output/terminal.ts';
 import { CallFailure, callFailure } from './failure.ts';
 import { CallError, NodeConnection } from './node-connection.ts';
+import type { StreamEnds } from './response-stream.ts';
 import type { ClientTls } from './secure-socket.ts';
-import { UsageError } from '../output/terminal.ts';
 import type { TokenSource } from './token-source.ts';
 
 /** A method that takes one message and answers one, as `src/gen` defines it. */
@@ -138,7 +138,11 @@ export class ClusterClient {
   }
 
   /** The answer of `ask` through this endpoint and no other. Throws CallFailure. */
-  async at<Response>(endpoint: string, writes: boolean, ask: (node: Node) => Promise<Response>): Promise<Response> {
+  async at<Response>(
+    endpoint: string,
+    writes: boolean,
+    ask: (node: Node) => Promise<Response>,
+  ): Promise<Response> {
     const { token } = this;
     try {
       return await ask(this.node(endpoint));

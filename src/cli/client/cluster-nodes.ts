@@ -2,9 +2,9 @@
 
 import type { Command } from 'commander';
 import { type NodeState, nodeStateToJSON, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
+import { UsageError } from '../output/terminal.ts';
 import type { ClusterClient, Node } from './client.ts';
 import { CallFailure } from './failure.ts';
-import { UsageError } from '../output/terminal.ts';
 
 /** A node that can be asked. */
 export interface ClusterNode {

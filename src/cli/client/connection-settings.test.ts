@@ -3,9 +3,12 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeAll, expect, test } from 'vitest';
-import { type ClientPort, startClientPort } from '../../../test/support/grpc/client-port.ts';
 import { type CommandResult, runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
-import { type SecureClientPort, startSecureClientPort } from '../../../test/support/tls/secure-client-port.ts';
+import { type ClientPort, startClientPort } from '../../../test/support/grpc/client-port.ts';
+import {
+  type SecureClientPort,
+  startSecureClientPort,
+} from '../../../test/support/tls/secure-client-port.ts';
 import { TestAuthority, TestCredentials } from '../../../test/support/tls/test-authority.ts';
 import type { GateOptions } from '../../tls/gate.ts';
 import type { KeyPair } from '../../tls/issue-certificate.ts';
@@ -86,7 +89,9 @@ test('a file has clusters by name', async () => {
   const replica = { XDG_CONFIG_HOME: folder };
   // Something else listens where the environment says.
   const elsewhere = (args: string[], environment: Record<string, string> = {}): Promise<CommandResult> =>
-    runCommandLine('127.0.0.1:1', ['put', 'k', 'v', ...args], { environment: { ...replica, ...environment } });
+    runCommandLine('127.0.0.1:1', ['put', 'k', 'v', ...args], {
+      environment: { ...replica, ...environment },
+    });
   expect(await elsewhere(['--cluster', 'shop'])).toMatchObject({ code: 0, err: '' });
   expect(await elsewhere([], { KINDRED_CLUSTER: 'shop', KINDRED_ENDPOINT: '' })).toMatchObject({ code: 0 });
   write({ default: 'shop', clusters: own });

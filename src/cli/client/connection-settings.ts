@@ -8,10 +8,10 @@ import { existsSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { readTextFile } from '../../config/text-file.ts';
 import { checkPrivateKey, firstCertificateIn, normalizePem } from '../../tls/pem.ts';
-import { parseEndpoints } from './client.ts';
 import { expandHome } from '../home-path.ts';
-import type { ClientTls } from './secure-socket.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
+import { parseEndpoints } from './client.ts';
+import type { ClientTls } from './secure-socket.ts';
 import { type TokenSource, tokenSource } from './token-source.ts';
 
 /** Flags of every command that talks to a cluster. */

@@ -8,14 +8,17 @@ import { promisify } from 'node:util';
 import { createChannel, createClient, createServer, ServerError, Status } from 'nice-grpc';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { type CommandResult, runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
-import { type SecureClientPort, startSecureClientPort } from '../../../test/support/tls/secure-client-port.ts';
+import {
+  type SecureClientPort,
+  startSecureClientPort,
+} from '../../../test/support/tls/secure-client-port.ts';
 import { TestAuthority, TestCredentials } from '../../../test/support/tls/test-authority.ts';
 import { chainCertificate, pemVariants } from '../../../test/support/tls/test-chain.ts';
 import { GetRequest, KeyValueServiceDefinition } from '../../gen/kindred/v1/kv.ts';
 import { WatchResponse, WatchServiceDefinition } from '../../gen/kindred/v1/watch.ts';
 import type { KeyPair } from '../../tls/issue-certificate.ts';
-import { credentialsOf } from './grpc-credentials.ts';
 import { mainPath } from '../main-path.ts';
+import { credentialsOf } from './grpc-credentials.ts';
 import { tokenSource } from './token-source.ts';
 
 const scratch = new TestCredentials();

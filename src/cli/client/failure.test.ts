@@ -4,7 +4,12 @@ import type { AddressInfo } from 'node:net';
 import { Status as Code, ServerError } from 'nice-grpc';
 import { expect, test, vi } from 'vitest';
 import { failureOf, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
-import { type ErrorDetail, ErrorReason, errorReasonFromJSON, WriteOutcome } from '../../gen/kindred/v1/types.ts';
+import {
+  type ErrorDetail,
+  ErrorReason,
+  errorReasonFromJSON,
+  WriteOutcome,
+} from '../../gen/kindred/v1/types.ts';
 
 const { node, run } = useScriptedNode();
 

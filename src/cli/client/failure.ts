@@ -3,9 +3,9 @@
  * One rule above all: a write is called NOT APPLIED only when that is certain.
  */
 
-import { codeText } from '../../grpc-server/status-code.ts';
 import { Status } from '../../gen/google/rpc/status.ts';
 import { ErrorDetail, errorReasonToJSON, type ItemStatus, WriteOutcome } from '../../gen/kindred/v1/types.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
 import { connectionText } from '../../peer-link/connection-text.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import type { CallError } from './node-connection.ts';

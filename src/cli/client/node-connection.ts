@@ -6,8 +6,8 @@
 import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2';
 import { connect as connectSocket, type Socket } from 'node:net';
 import { isLoopback } from '../../config/host.ts';
-import { receiveMessages, type StreamEnds } from './response-stream.ts';
 import { type HttpProxy, proxyOf } from './proxy.ts';
+import { receiveMessages, type StreamEnds } from './response-stream.ts';
 import type { ClientTls } from './secure-socket.ts';
 import { secureFailureText, secureSocket } from './secure-socket.ts';
 import type { TokenSource } from './token-source.ts';

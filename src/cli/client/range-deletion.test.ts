@@ -2,10 +2,14 @@ import { createServer, ServerError, Status } from 'nice-grpc';
 import { expect, test } from 'vitest';
 import { startLocalNodes } from '../../../test/support/clusters/local-nodes.ts';
 import { useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
-import { LongRunning, LongRunning_State, OperationServiceDefinition } from '../../gen/kindred/v1/operation.ts';
+import {
+  LongRunning,
+  LongRunning_State,
+  OperationServiceDefinition,
+} from '../../gen/kindred/v1/operation.ts';
+import type { Terminal } from '../output/terminal.ts';
 import type { ClusterClient } from './client.ts';
 import { deleteRange, type RangeDeletionFlags } from './range-deletion.ts';
-import type { Terminal } from '../output/terminal.ts';
 
 const { run } = useScriptedNode();
 

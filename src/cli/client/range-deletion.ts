@@ -7,14 +7,14 @@ import {
   StartDeleteRequest,
   LongRunning_State as State,
 } from '../../gen/kindred/v1/operation.ts';
-import { timestampText } from '../output/response-text.ts';
-import { parseBytes } from '../output/bytes-text.ts';
-import type { ClusterClient } from './client.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
+import { parseBytes } from '../output/bytes-text.ts';
 import { ProgressLine, percentText } from '../output/progress-line.ts';
-import { type ConditionFlags, encodingOf, groupOf, type WriteFlags } from './request-options.ts';
+import { timestampText } from '../output/response-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
+import type { ClusterClient } from './client.ts';
+import { type ConditionFlags, encodingOf, groupOf, type WriteFlags } from './request-options.ts';
 
 export interface RangeDeletionFlags extends WriteFlags, ConditionFlags {
   readonly prefix?: string;

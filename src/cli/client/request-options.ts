@@ -15,13 +15,13 @@ import {
   ReadOptions,
   WriteOptions,
 } from '../../gen/kindred/v1/types.ts';
+import { expandHome } from '../home-path.ts';
 import { type ByteEncoding, parseBase64, parseBytes } from '../output/bytes-text.ts';
+import { parseDurationMs } from '../output/duration-text.ts';
+import { readStdin, type Terminal, UsageError } from '../output/terminal.ts';
 import { ClusterClient } from './client.ts';
 import { connectionSettings, type TargetFlags } from './connection-settings.ts';
-import { parseDurationMs } from '../output/duration-text.ts';
 import { CallFailure } from './failure.ts';
-import { expandHome } from '../home-path.ts';
-import { readStdin, type Terminal, UsageError } from '../output/terminal.ts';
 
 /** Options of every command that talks to a cluster. */
 export interface ConnectionFlags extends TargetFlags {

@@ -1,7 +1,7 @@
 /** The messages that answer a gRPC call with a stream of answers, as they come in. */
 
 import { type ClientHttp2Stream, constants } from 'node:http2';
-import { RESPONSE_BYTES_MAX, type CallEnd, endOfStream, type StreamHeaders } from './unary-response.ts';
+import { type CallEnd, endOfStream, RESPONSE_BYTES_MAX, type StreamHeaders } from './unary-response.ts';
 
 /** Flag of compression and length. */
 const prefixBytes = 5;

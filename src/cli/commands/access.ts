@@ -20,15 +20,15 @@ import {
   updatedIdentity,
 } from '../access-changes.ts';
 import type { ClusterClient } from '../client/client.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { CallFailure } from '../client/failure.ts';
-import { grantText, parseGrant } from '../output/grant-text.ts';
-import { wholeNumber } from '../number-options.ts';
 import { addConnectionOptions, type ConnectionFlags, collect } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { wholeNumber } from '../number-options.ts';
+import { grantText, parseGrant } from '../output/grant-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { plainTable } from '../output/table.ts';
 import { lineColumns, UsageError } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface RoleFlags extends ConnectionFlags {
   readonly allow: readonly string[];

@@ -2,15 +2,15 @@
 
 import type { Command } from 'commander';
 import type { ClusterClient } from '../client/client.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import type { BackupManifest } from '../export/backup-folder.ts';
 import { openBackup, runBackup } from '../export/backup-run.ts';
 import { Interrupt } from '../interrupt.ts';
 import { ProgressLine, recordsText } from '../output/progress-line.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import type { Terminal } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 /** Adds the command to `program`. */
 export function addBackupCommand(program: Command, context: CommandContext): void {

@@ -2,8 +2,6 @@
 
 import { type Command, Option } from 'commander';
 import { ReadOptions, WriteOptions } from '../../gen/kindred/v1/types.ts';
-import { parseDurationMs } from '../output/duration-text.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { type LoadResult, runLoad } from '../client/load-run.ts';
 import {
   addConnectionOptions,
@@ -16,9 +14,11 @@ import {
   type StrengthFlags,
   writeOptionsOf,
 } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { parseDurationMs } from '../output/duration-text.ts';
 import { plainTable } from '../output/table.ts';
 import { UsageError } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface BenchFlags extends ConnectionFlags, StrengthFlags {
   readonly bucket: string;

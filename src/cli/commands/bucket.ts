@@ -2,12 +2,12 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
-import { tellMap, watchToEnd } from '../output/change-progress.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { tellMap, watchToEnd } from '../output/change-progress.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { UsageError } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface SettingFlags extends ConnectionFlags {
   readonly set: Readonly<Record<string, string>>;

@@ -8,14 +8,14 @@ import {
   durabilityToJSON,
   handoffToJSON,
 } from '../../gen/kindred/v1/types.ts';
-import { bytesText } from '../output/bytes-text.ts';
 import type { ClusterClient } from '../client/client.ts';
-import { formatDurationMs } from '../output/duration-text.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { bytesText } from '../output/bytes-text.ts';
+import { formatDurationMs } from '../output/duration-text.ts';
 import { plainTable } from '../output/table.ts';
 import { lineColumns } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 /**
  * A page has 1,000 buckets, and a configuration has no more than that. A server that sends more pages than these would never end.

@@ -4,11 +4,11 @@ import type { Command } from 'commander';
 import { hostProblem } from '../../config/host.ts';
 import { clientNameProblem } from '../../core/tls/bearer.ts';
 import { authorityName, type Issued, initAuthority, issueInto, pairPaths } from '../certificate-folder.ts';
+import { collect, parseCount } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { expandHome } from '../home-path.ts';
-import { collect, parseCount } from '../client/request-options.ts';
-import type { CommandContext } from '../run-command.ts';
 import { UsageError } from '../output/terminal.ts';
+import type { CommandContext } from '../run-command.ts';
 
 interface CertsFlags {
   readonly folder: string;

@@ -2,16 +2,22 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { ClusterServiceDefinition, type PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
-import { tellMap, watchToEnd } from '../output/change-progress.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { livenessOfMembers } from '../client/cluster-nodes.ts';
-import { clusterStatusJson, clusterStatusText, planJson, planText, recoveredText } from '../output/cluster-text.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { tellMap, watchToEnd } from '../output/change-progress.ts';
+import {
+  clusterStatusJson,
+  clusterStatusText,
+  planJson,
+  planText,
+  recoveredText,
+} from '../output/cluster-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { lineColumns, printData, UsageError } from '../output/terminal.ts';
 import { askClusterStatus } from '../output/watch-change.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 type Pair = readonly [id: string, value: string];
 

@@ -3,16 +3,16 @@
 import { rmSync } from 'node:fs';
 import { type Command, Option } from 'commander';
 import { ConfigError } from '../../config/config-error.ts';
+import { collect, parseCount } from '../client/request-options.ts';
 import { DataFolder, FolderError } from '../dev/data-folder.ts';
 import { childEnvironment } from '../dev/dev-cluster.ts';
 import { type DevFlags, HOST, serverFlagsOf } from '../dev/node-flags.ts';
 import { busyPorts, NODES_MAX, planPorts, portsOf } from '../dev/port-plan.ts';
 import type { RunCommandLine } from '../dev/prompt-client.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
-import { collect, parseCount } from '../client/request-options.ts';
+import { type Terminal, UsageError } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
 import { loadConfig } from '../server/server-settings.ts';
-import { type Terminal, UsageError } from '../output/terminal.ts';
 
 /** The prompt runs other commands of the program. */
 export interface DevContext extends CommandContext {

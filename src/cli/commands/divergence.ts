@@ -6,11 +6,11 @@ import {
   type MeasureDivergenceResponse,
 } from '../../gen/kindred/v1/diagnostic.ts';
 import { addNodeOption, askNodes, clusterNodes, type NodeResponse } from '../client/cluster-nodes.ts';
-import { formatDurationMs } from '../output/duration-text.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { formatDurationMs } from '../output/duration-text.ts';
 import { plainTable } from '../output/table.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface DivergenceFlags extends ConnectionFlags {
   readonly node?: string;

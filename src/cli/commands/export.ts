@@ -7,6 +7,8 @@ import { ScanRequest, ScanRequest_Content } from '../../gen/kindred/v1/kv.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { ConflictMode, ConsistencyLevel, KeyRange } from '../../gen/kindred/v1/types.ts';
 import type { ClusterClient } from '../client/client.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
+import { scanThrough } from '../client/resumed-scan.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { exportRange } from '../export/export-run.ts';
 import {
@@ -22,11 +24,9 @@ import { recordLine } from '../export/record-json.ts';
 import { endLine, headerLine, noRecords, type RecordSum, withRecord } from '../export/record-lines.ts';
 import { Interrupt } from '../interrupt.ts';
 import { ProgressLine, recordsText } from '../output/progress-line.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { scanThrough } from '../client/resumed-scan.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface ExportFlags extends ConnectionFlags {
   readonly bucket?: string;

@@ -4,6 +4,16 @@ import type { Command } from 'commander';
 import { Option } from 'commander';
 import { type GetResponse, KeyValueServiceDefinition } from '../../gen/kindred/v1/kv.ts';
 import {
+  addReadOptions,
+  encodingOf,
+  keyOf,
+  type ReadFlags,
+  readOptionsOf,
+} from '../client/request-options.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { bytesText, decodeText, formatBytes, isPlainText, quote, toBase64Url } from '../output/bytes-text.ts';
+import { mergedLines } from '../output/merged-text.ts';
+import {
   dataOf,
   dotsOf,
   getJson,
@@ -12,13 +22,9 @@ import {
   stateText,
   timestampText,
 } from '../output/response-text.ts';
-import { bytesText, decodeText, formatBytes, isPlainText, quote, toBase64Url } from '../output/bytes-text.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { mergedLines } from '../output/merged-text.ts';
-import { addReadOptions, encodingOf, keyOf, type ReadFlags, readOptionsOf } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { keyCommand } from '../output/suggested-command.ts';
 import type { Terminal } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 /** Adds the command to `program`. */
 export function addGetCommand(program: Command, context: CommandContext): void {

@@ -5,13 +5,13 @@ import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import type { ClusterClient } from '../client/client.ts';
+import { addConnectionOptions, parseCount } from '../client/request-options.ts';
 import { isKindredExport } from '../import/input-format.ts';
 import { type Input, openFile, openStream } from '../import/input-text.ts';
 import { addRowOptions, type ImportFlags, rowArguments } from '../import/row-options.ts';
-import { addConnectionOptions, parseCount } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { clusterCommand, shellWord } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 const examples = `
 Examples:

@@ -4,7 +4,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Status as Code, ServerError } from 'nice-grpc';
 import { expect, test } from 'vitest';
-import { bytes, CONTEXT, failureOf, found, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
+import {
+  bytes,
+  CONTEXT,
+  failureOf,
+  found,
+  useScriptedNode,
+} from '../../../test/support/fakes/scripted-node.ts';
 import { ErrorReason, WriteOutcome, WriteReport } from '../../gen/kindred/v1/types.ts';
 
 const { node, run } = useScriptedNode();

@@ -6,15 +6,15 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as after } from 'node:timers/promises';
 import type { Command } from 'commander';
-import { parseDurationMs } from '../output/duration-text.ts';
 import { CallFailure } from '../client/failure.ts';
+import { addConnectionOptions, type ConnectionFlags, keyOf } from '../client/request-options.ts';
 import { runWhileHeld } from '../lock/lock-job.ts';
 import { Lock } from '../lock/lock-lease.ts';
 import { Watchdog } from '../lock/lock-watchdog.ts';
-import { addConnectionOptions, type ConnectionFlags, keyOf } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { parseDurationMs } from '../output/duration-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface LockFlags extends ConnectionFlags {
   readonly bucket: string;

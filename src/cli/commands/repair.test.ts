@@ -12,8 +12,8 @@ import {
 } from '../../gen/kindred/v1/operation.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import { ClusterClient } from '../client/client.ts';
-import { runKindred } from '../program.ts';
 import type { Terminal } from '../output/terminal.ts';
+import { runKindred } from '../program.ts';
 import { type NodeRepair, watchRepair } from './repair.ts';
 
 /** One node: the repair that it has, how often it was asked, and what it was asked. */

@@ -7,8 +7,6 @@ import {
   longRunning_StateToJSON,
   OperationServiceDefinition,
 } from '../../gen/kindred/v1/operation.ts';
-import { timestampText } from '../output/response-text.ts';
-import { bytesText } from '../output/bytes-text.ts';
 import type { ClusterClient } from '../client/client.ts';
 import {
   addNodeOption,
@@ -17,13 +15,15 @@ import {
   clusterNodes,
   type NodeResponse,
 } from '../client/cluster-nodes.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { Interrupt } from '../interrupt.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { bytesText } from '../output/bytes-text.ts';
+import { timestampText } from '../output/response-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { plainTable } from '../output/table.ts';
 import { lineColumns, type Terminal, unescaped } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface RepairFlags extends ConnectionFlags {
   readonly dryRun?: boolean;
@@ -137,7 +137,9 @@ async function start(
 }
 
 function isOfTheCommand(response: NodeResponse<unknown>): boolean {
-  return response.kind === 'failure' && ['BUCKET_UNKNOWN', 'INVALID_REQUEST'].includes(response.failure.reason);
+  return (
+    response.kind === 'failure' && ['BUCKET_UNKNOWN', 'INVALID_REQUEST'].includes(response.failure.reason)
+  );
 }
 
 function tellStarted(repairs: readonly NodeRepair[], flags: RepairFlags, terminal: Terminal): number {

@@ -4,13 +4,13 @@ import type { Command } from 'commander';
 import { DiagnosticServiceDefinition, type InspectKeyResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
 import type { Key } from '../../gen/kindred/v1/types.ts';
-import { bodyPreview, dotsOf, keyJson, ReplicaNames, versionJson } from '../output/response-text.ts';
 import { nodeStateText } from '../client/cluster-nodes.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { addKeyOptions, type KeyFlags, keyOf } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { bodyPreview, dotsOf, keyJson, ReplicaNames, versionJson } from '../output/response-text.ts';
 import { plainTable } from '../output/table.ts';
 import { previewLength, type Terminal } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 /** Adds the commands to `program`. */
 export function addReplicaCommands(program: Command, context: CommandContext): void {

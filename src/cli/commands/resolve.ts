@@ -16,6 +16,28 @@ import {
   type PutResponse,
 } from '../../gen/kindred/v1/kv.ts';
 import { type Key, ReadOptions, Value, type Version, type WriteOptions } from '../../gen/kindred/v1/types.ts';
+import type { ClusterClient } from '../client/client.ts';
+import { CallFailure } from '../client/failure.ts';
+import {
+  addWriteOptions,
+  causalityOf,
+  keyOf,
+  parseCount,
+  requestIdText,
+  type WriteFlags,
+  writeOptionsOf,
+} from '../client/request-options.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import {
+  conflictDocument,
+  hasConflictMarkers,
+  largestOf,
+  latestOf,
+  oldestFirst,
+  type Pick,
+  unionOfLines,
+} from '../merge-versions.ts';
+import { decodeText, toBase64Url } from '../output/bytes-text.ts';
 import {
   bodyPreview,
   dataOf,
@@ -28,32 +50,10 @@ import {
   versionJson,
   writeReportJson,
 } from '../output/response-text.ts';
-import { decodeText, toBase64Url } from '../output/bytes-text.ts';
-import type { ClusterClient } from '../client/client.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { CallFailure } from '../client/failure.ts';
-import {
-  conflictDocument,
-  hasConflictMarkers,
-  largestOf,
-  latestOf,
-  oldestFirst,
-  type Pick,
-  unionOfLines,
-} from '../merge-versions.ts';
-import {
-  addWriteOptions,
-  causalityOf,
-  keyOf,
-  parseCount,
-  requestIdText,
-  type WriteFlags,
-  writeOptionsOf,
-} from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { keyCommand } from '../output/suggested-command.ts';
 import { siblingTable } from '../output/table.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface ResolveFlags extends WriteFlags {
   readonly pick?: Pick;

@@ -5,6 +5,7 @@ import { basename, dirname } from 'node:path';
 import { type Command, Option } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
 import type { ClusterClient } from '../client/client.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { type BackupBucket, type BackupManifest, readManifest } from '../export/backup-folder.ts';
 import type { ImportTotals } from '../export/import-run.ts';
@@ -19,10 +20,9 @@ import {
 } from '../export/restore-run.ts';
 import { Interrupt } from '../interrupt.ts';
 import { ProgressLine, recordsText } from '../output/progress-line.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface RestoreFlags extends ConnectionFlags {
   readonly check?: boolean;

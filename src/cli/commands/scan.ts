@@ -9,19 +9,6 @@ import {
   type ScanRow,
 } from '../../gen/kindred/v1/kv.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
-import { bodyPreview, keyJson, stateText, versionJson } from '../output/response-text.ts';
-import {
-  decodeText,
-  formatBytes,
-  isPlainText,
-  parseBase64,
-  parseBytes,
-  previewBytes,
-  toBase64Url,
-} from '../output/bytes-text.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { Interrupt } from '../interrupt.ts';
-import { ProgressLine, percentText } from '../output/progress-line.ts';
 import {
   addKeyOptions,
   encodingOf,
@@ -35,9 +22,22 @@ import {
   strengthOf,
 } from '../client/request-options.ts';
 import { scanThrough } from '../client/resumed-scan.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { Interrupt } from '../interrupt.ts';
+import {
+  decodeText,
+  formatBytes,
+  isPlainText,
+  parseBase64,
+  parseBytes,
+  previewBytes,
+  toBase64Url,
+} from '../output/bytes-text.ts';
+import { ProgressLine, percentText } from '../output/progress-line.ts';
+import { bodyPreview, keyJson, stateText, versionJson } from '../output/response-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { lineColumns, type Terminal, UsageError } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface ScanFlags extends KeyFlags, StrengthFlags {
   readonly prefix?: string;

@@ -7,13 +7,13 @@ import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import type { Node as NodeType } from '../../node/node.ts';
 import type { Logger } from '../../observe/log.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
+import type { Terminal } from '../output/terminal.ts';
+import type { CommandContext } from '../run-command.ts';
 import { tuneGarbageCollection } from '../server/garbage-collection.ts';
 import { HostNodes, planHostNodes } from '../server/host-nodes.ts';
 import type { NodeLog } from '../server/node-log.ts';
-import type { CommandContext } from '../run-command.ts';
 import { addServerOptions, loadConfig, type ServerFlags } from '../server/server-settings.ts';
 import { onStopSignal } from '../server/stop-signals.ts';
-import type { Terminal } from '../output/terminal.ts';
 
 /** After the drain bound, this much is left for closing stores before the process ends all the same. */
 const CLOSE_GRACE_MS = 5000;

@@ -5,8 +5,8 @@ import { Status as Code, createServer, type Server, ServerError } from 'nice-grp
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
 import { Node, NodeState, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
-import { runKindred } from '../program.ts';
 import type { Terminal } from '../output/terminal.ts';
+import { runKindred } from '../program.ts';
 
 const { NODE_STATE_UP: up, NODE_STATE_FAILED: failed } = NodeState;
 

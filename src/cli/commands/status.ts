@@ -2,18 +2,23 @@
 
 import type { Command } from 'commander';
 import { escapeControls } from '../../core/control-characters.ts';
-import { bytesText } from '../output/bytes-text.ts';
 import type { ClusterClient } from '../client/client.ts';
-import { clusterStatus, type NodeReport, type PeerReport, type StatusReport } from '../output/cluster-status.ts';
+import { CallFailure } from '../client/failure.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { bytesText } from '../output/bytes-text.ts';
+import {
+  clusterStatus,
+  type NodeReport,
+  type PeerReport,
+  type StatusReport,
+} from '../output/cluster-status.ts';
 import { type Colors, colorsOf } from '../output/colors.ts';
 import { formatDurationMs, parseDurationMs } from '../output/duration-text.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { CallFailure } from '../client/failure.ts';
 import { failureJson, failureText } from '../output/failure-text.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { plainTable } from '../output/table.ts';
 import { lineColumns, redrawLine, type Terminal, UsageError, unescaped } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface StatusFlags extends ConnectionFlags {
   /** `true`: without an interval. */

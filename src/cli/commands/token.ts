@@ -1,17 +1,17 @@
 /** `kindred token`: tokens with which programs and people show who they are. */
 
 import type { Command } from 'commander';
-import { timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { AccessServiceDefinition, type AccessToken } from '../../gen/kindred/v1/access.ts';
-import { timestampText } from '../output/response-text.ts';
-import { parseDurationMs } from '../output/duration-text.ts';
+import { timestampOf } from '../../grpc-server/protobuf-time.ts';
+import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { newToken } from '../new-token.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { parseDurationMs } from '../output/duration-text.ts';
+import { timestampText } from '../output/response-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { plainTable } from '../output/table.ts';
 import { lineColumns } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { changeAccess } from './access.ts';
 
 interface CreateFlags extends ConnectionFlags {

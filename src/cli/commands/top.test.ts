@@ -3,8 +3,8 @@ import { Status as Code, createServer, ServerError } from 'nice-grpc';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { DiagnosticServiceDefinition, GetHotSpotsResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import { TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
-import { runKindred } from '../program.ts';
 import type { Terminal } from '../output/terminal.ts';
+import { runKindred } from '../program.ts';
 
 class BusyNode {
   readonly id: string;

@@ -4,12 +4,12 @@ import { type Command, Option } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
 import { DiagnosticServiceDefinition, type GetHotSpotsResponse } from '../../gen/kindred/v1/diagnostic.ts';
 import type { Key } from '../../gen/kindred/v1/types.ts';
-import { keyJson, keyText } from '../output/response-text.ts';
 import { addNodeOption, askNodes, clusterNodes, type NodeResponse } from '../client/cluster-nodes.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { addConnectionOptions, type ConnectionFlags, parseCount } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { keyJson, keyText } from '../output/response-text.ts';
 import { plainTable } from '../output/table.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface TopFlags extends ConnectionFlags {
   readonly node?: string;

@@ -8,10 +8,6 @@ import {
   type UpdateResponse,
 } from '../../gen/kindred/v1/kv.ts';
 import { Value, type WriteOptions } from '../../gen/kindred/v1/types.ts';
-import { dotJson, keyJson, writeReportJson, writeReportText } from '../output/response-text.ts';
-import { parseBytes, toBase64Url } from '../output/bytes-text.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { mergedJson, mergedLines } from '../output/merged-text.ts';
 import {
   addWriteOptions,
   collect,
@@ -22,8 +18,12 @@ import {
   type WriteFlags,
   writeOptionsOf,
 } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { parseBytes, toBase64Url } from '../output/bytes-text.ts';
+import { mergedJson, mergedLines } from '../output/merged-text.ts';
+import { dotJson, keyJson, writeReportJson, writeReportText } from '../output/response-text.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 import { ttlOf } from './write.ts';
 
 interface UpdateFlags extends WriteFlags {

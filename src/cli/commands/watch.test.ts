@@ -79,7 +79,10 @@ test('watch --json prints each message on a line', async () => {
 });
 
 test('watch waits until its output is taken before it looks at the next message', async () => {
-  node.responses.watch = () => [{ changes: [change('a', found('red'))] }, { changes: [change('a', deleted)] }];
+  node.responses.watch = () => [
+    { changes: [change('a', found('red'))] },
+    { changes: [change('a', deleted)] },
+  ];
   let taken = 0;
   const outTaken = async (): Promise<void> => {
     await new Promise((resolve) => setImmediate(resolve));

@@ -4,16 +4,30 @@ import { type Command, Option } from 'commander';
 import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { Key } from '../../gen/kindred/v1/types.ts';
 import { WatchRequest, type WatchResponse, WatchServiceDefinition } from '../../gen/kindred/v1/watch.ts';
-import { bodyPreview, keyJson, keyText, stateText, timestampText, versionJson } from '../output/response-text.ts';
-import { parseBase64, parseBytes, previewBytes, toBase64Url } from '../output/bytes-text.ts';
 import type { ClusterClient } from '../client/client.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { CallFailure } from '../client/failure.ts';
+import {
+  addKeyOptions,
+  encodingOf,
+  groupOf,
+  type KeyFlags,
+  keyOf,
+  parseCount,
+} from '../client/request-options.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
 import { Interrupt } from '../interrupt.ts';
-import { addKeyOptions, encodingOf, groupOf, type KeyFlags, keyOf, parseCount } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { parseBase64, parseBytes, previewBytes, toBase64Url } from '../output/bytes-text.ts';
+import {
+  bodyPreview,
+  keyJson,
+  keyText,
+  stateText,
+  timestampText,
+  versionJson,
+} from '../output/response-text.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { lineColumns, type Terminal, UsageError } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface WatchFlags extends KeyFlags {
   readonly prefix?: string;

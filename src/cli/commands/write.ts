@@ -15,11 +15,6 @@ import {
   type WriteOptions,
   type WriteReport,
 } from '../../gen/kindred/v1/types.ts';
-import { dotJson, keyJson, ReplicaNames, writeReportJson, writeReportText } from '../output/response-text.ts';
-import { toBase64Url } from '../output/bytes-text.ts';
-import { parseDurationMs } from '../output/duration-text.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
-import { UINT32_MAX, wholeNumber } from '../number-options.ts';
 import type { RangeDeletionFlags } from '../client/range-deletion.ts';
 import {
   addConditionOptions,
@@ -36,8 +31,13 @@ import {
   type WriteFlags,
   writeOptionsOf,
 } from '../client/request-options.ts';
-import { type CommandContext, runClientCommand } from '../run-command.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { UINT32_MAX, wholeNumber } from '../number-options.ts';
+import { toBase64Url } from '../output/bytes-text.ts';
+import { parseDurationMs } from '../output/duration-text.ts';
+import { dotJson, keyJson, ReplicaNames, writeReportJson, writeReportText } from '../output/response-text.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
+import { type CommandContext, runClientCommand } from '../run-command.ts';
 
 interface PutFlags extends WriteFlags, ConditionFlags {
   readonly file?: string;
@@ -130,7 +130,9 @@ export function addWriteCommands(program: Command, context: CommandContext): voi
             expiry: touchExpiryOf(flags),
           };
           sent = options;
-          const response = await client.write((node) => node.call(KeyValueServiceDefinition, 'touch', request));
+          const response = await client.write((node) =>
+            node.call(KeyValueServiceDefinition, 'touch', request),
+          );
           if (!response.applied && flags.json !== true) terminal.err('absent: nothing to touch\n');
           printWritten(terminal, flags, { key, options, ...response });
           return { exit: response.applied ? CLIENT_EXIT.ok : CLIENT_EXIT.absent };

@@ -6,13 +6,13 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Config } from '../../config/config.ts';
-import type { NodeId } from '../../core/identity.ts';
 import { type ClusterMap, decodeMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import type { NodeId } from '../../core/identity.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { isLost } from '../../node/stored-map.ts';
 import { EngineError } from '../../storage/engine.ts';
-import { IdentityError, readIdentity } from '../../storage/stores/identity-format.ts';
 import { openEngine } from '../../storage/engines/open-engine.ts';
+import { IdentityError, readIdentity } from '../../storage/stores/identity-format.ts';
 import { isDevNode } from './port-plan.ts';
 
 /** What the data directory of a node records. */

@@ -3,8 +3,6 @@
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import { connectivityState } from '@grpc/grpc-js';
 import { type Channel, ClientError, createChannel, createClient, Metadata, Status } from 'nice-grpc';
-import { encodeMessage } from '../../grpc-server/encode-message.ts';
-import { codeText } from '../../grpc-server/status-code.ts';
 import {
   ExportRequest,
   ExportResponse,
@@ -18,6 +16,8 @@ import {
   type PipelineResponse,
 } from '../../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { type CallFailure, callFailure, itemFailure } from '../client/failure.ts';
 import { credentialsOf } from '../client/grpc-credentials.ts';

@@ -8,8 +8,8 @@ import { ItemStatus } from '../../gen/kindred/v1/types.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure, itemFailure } from '../client/failure.ts';
 import { ExportNode, pieceMessages, recordsMessage } from './export-stream.ts';
-import { isPassing, RetryBudget } from './retry-budget.ts';
 import { recordBytes } from './record-json.ts';
+import { isPassing, RetryBudget } from './retry-budget.ts';
 
 /** A line with a record. */
 export interface RecordLine {

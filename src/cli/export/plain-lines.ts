@@ -2,9 +2,9 @@
 
 import type { ScanRow } from '../../gen/kindred/v1/kv.ts';
 import type { Key, Version } from '../../gen/kindred/v1/types.ts';
-import { timestampText } from '../output/response-text.ts';
 import { decodeText, formatBytes, previewBytes } from '../output/bytes-text.ts';
 import { mergedJson } from '../output/merged-text.ts';
+import { timestampText } from '../output/response-text.ts';
 
 export interface PlainOptions {
   readonly format: 'jsonl' | 'csv';

@@ -2,16 +2,16 @@
 
 import { grouped } from '../../core/coordinator/failure.ts';
 import { BlindWrite } from '../../gen/kindred/v1/types.ts';
-import { previewValue } from '../output/bytes-text.ts';
 import type { ClusterClient } from '../client/client.ts';
-import { parseDurationMs } from '../output/duration-text.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import { CallFailure } from '../client/failure.ts';
-import { tuneGarbageCollection } from '../server/garbage-collection.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
 import { Interrupt } from '../interrupt.ts';
+import { previewValue } from '../output/bytes-text.ts';
+import { parseDurationMs } from '../output/duration-text.ts';
 import { ProgressLine } from '../output/progress-line.ts';
 import { clusterCommand } from '../output/suggested-command.ts';
 import { previewLength, type Terminal } from '../output/terminal.ts';
+import { tuneGarbageCollection } from '../server/garbage-collection.ts';
 import { BulkWriter } from './bulk-writer.ts';
 import { type Input, openFile } from './input-text.ts';
 import { RowImport, rowsText } from './row-import.ts';

@@ -3,10 +3,10 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import { CLIENT_EXIT } from '../exit-code.ts';
+import type { Terminal } from '../output/terminal.ts';
 import { GRACE, type Lock } from './lock-lease.ts';
 import type { Watchdog } from './lock-watchdog.ts';
 import { isInForeground, ProcessTree } from './process-tree.ts';
-import type { Terminal } from '../output/terminal.ts';
 
 /** Where the command finds its fencing token. */
 const TOKEN_VARIABLE = 'KINDRED_LOCK_TOKEN';

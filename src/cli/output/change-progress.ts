@@ -2,9 +2,9 @@
 
 import { ClusterChange_State, type ClusterStatus } from '../../gen/kindred/v1/cluster.ts';
 import type { ClusterClient } from '../client/client.ts';
-import { clusterStatusJson, endText, progressText } from './cluster-text.ts';
-import { CLIENT_EXIT } from '../exit-code.ts';
 import type { ConnectionFlags } from '../client/request-options.ts';
+import { CLIENT_EXIT } from '../exit-code.ts';
+import { clusterStatusJson, endText, progressText } from './cluster-text.ts';
 import { clusterCommand } from './suggested-command.ts';
 import { redrawLine, type Terminal } from './terminal.ts';
 import { type WatchOptions, watchChange } from './watch-change.ts';

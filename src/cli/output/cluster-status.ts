@@ -3,10 +3,10 @@
 import type { Duration } from '../../gen/google/protobuf/duration.ts';
 import { DiagnosticServiceDefinition } from '../../gen/kindred/v1/diagnostic.ts';
 import { type Node, TopologyServiceDefinition } from '../../gen/kindred/v1/topology.ts';
-import { timestampText } from './response-text.ts';
 import { ClusterClient } from '../client/client.ts';
 import { nodeStateText } from '../client/cluster-nodes.ts';
 import { CallFailure } from '../client/failure.ts';
+import { timestampText } from './response-text.ts';
 
 /** What `status --json` prints. */
 export interface StatusReport {

@@ -46,7 +46,14 @@ export function planText(plan: ChangePlan, columns: number): string {
 
 /** What a recovery has left. */
 export function recoveredText(recovered: RecoverClusterResponse): string {
-  const { mapNumber, deciders: voters, copies, partitions, partitionsWithOneCopy, partitionsWithoutCopy } = recovered;
+  const {
+    mapNumber,
+    deciders: voters,
+    copies,
+    partitions,
+    partitionsWithOneCopy,
+    partitionsWithoutCopy,
+  } = recovered;
   const lines = [
     `map ${mapNumber}: ${voters.join(', ')} ${voters.length === 1 ? 'decides' : 'decide'} on changes now\n`,
   ];

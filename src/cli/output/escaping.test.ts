@@ -1,12 +1,18 @@
 import { execFileSync } from 'node:child_process';
 import { Status } from 'nice-grpc';
 import { expect, test } from 'vitest';
-import { bytes, failureOf, found, useScriptedNode, versionOf } from '../../../test/support/fakes/scripted-node.ts';
+import {
+  bytes,
+  failureOf,
+  found,
+  useScriptedNode,
+  versionOf,
+} from '../../../test/support/fakes/scripted-node.ts';
 import { GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { Version } from '../../gen/kindred/v1/types.ts';
 import { createLogger } from '../../observe/log.ts';
-import { colorsOf } from './colors.ts';
 import { lineFormatter } from '../dev/merged-log.ts';
+import { colorsOf } from './colors.ts';
 import { shellWord } from './suggested-command.ts';
 
 const { node, run } = useScriptedNode();

@@ -1,9 +1,9 @@
 /** How a person or a program is told of a failed call, and what to do about it. */
 
 import { type ErrorDetail, errorReasonToJSON } from '../../gen/kindred/v1/types.ts';
+import type { CallFailure } from '../client/failure.ts';
 import { toBase64Url } from './bytes-text.ts';
 import { formatDurationMs } from './duration-text.ts';
-import type { CallFailure } from '../client/failure.ts';
 import { clusterCommand, keyCommand, type RepeatedFlags, shellWord } from './suggested-command.ts';
 
 /** The JSON answer of a failed call. */

@@ -3,8 +3,8 @@
 import { stripVTControlCharacters } from 'node:util';
 import Table from 'cli-table3';
 import type { Version } from '../../gen/kindred/v1/types.ts';
-import { bodyPreview, dataOf, dotsOf, ReplicaNames, timestampText } from './response-text.ts';
 import { bytesText } from './bytes-text.ts';
+import { bodyPreview, dataOf, dotsOf, ReplicaNames, timestampText } from './response-text.ts';
 import type { Terminal } from './terminal.ts';
 
 /**

@@ -3,7 +3,19 @@ import picocolors from 'picocolors';
 import { expect, test } from 'vitest';
 import { parseConfig, parseMemberFlag } from '../../config/parse-config.ts';
 import { Version } from '../../gen/kindred/v1/types.ts';
-import { ReplicaNames, timestampText } from './response-text.ts';
+import { DEFAULT_ENDPOINT, parseEndpoints } from '../client/client.ts';
+import { LatencyHistogram } from '../client/load-run.ts';
+import { exitCodeOf, startAdvice } from '../commands/server.ts';
+import { lineFormatter } from '../dev/merged-log.ts';
+import { busyPorts, planPorts } from '../dev/port-plan.ts';
+import {
+  conflictDocument,
+  hasConflictMarkers,
+  largestOf,
+  latestOf,
+  oldestFirst,
+  unionOfLines,
+} from '../merge-versions.ts';
 import {
   bytesText,
   decodeText,
@@ -13,20 +25,8 @@ import {
   previewBytes,
   toBase64Url,
 } from './bytes-text.ts';
-import { DEFAULT_ENDPOINT, parseEndpoints } from '../client/client.ts';
-import { exitCodeOf, startAdvice } from '../commands/server.ts';
-import { lineFormatter } from '../dev/merged-log.ts';
-import { busyPorts, planPorts } from '../dev/port-plan.ts';
 import { formatDurationMs, parseDurationMs } from './duration-text.ts';
-import { LatencyHistogram } from '../client/load-run.ts';
-import {
-  conflictDocument,
-  hasConflictMarkers,
-  largestOf,
-  latestOf,
-  oldestFirst,
-  unionOfLines,
-} from '../merge-versions.ts';
+import { ReplicaNames, timestampText } from './response-text.ts';
 import { UsageError } from './terminal.ts';
 
 test.each([

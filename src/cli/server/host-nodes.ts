@@ -14,10 +14,10 @@ import type { LogOutput } from '../../observe/log-output.ts';
 import { DevCluster } from '../dev/dev-cluster.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
 import { mainPath } from '../main-path.ts';
+import type { Terminal } from '../output/terminal.ts';
 import type { LinesLostMessage } from './node-log.ts';
 import { loadConfig, type ServerFlags, serverArguments } from './server-settings.ts';
 import { openServingOutput } from './serving-output.ts';
-import type { Terminal } from '../output/terminal.ts';
 import { surviveBrokenConnections } from './uncaught-errors.ts';
 
 /** A node that ended by itself is started again after this, and after twice as long each time. */

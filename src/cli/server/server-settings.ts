@@ -6,8 +6,8 @@ import type { Config } from '../../config/config.ts';
 import { ConfigError } from '../../config/config-error.ts';
 import { type ConfigFile, decodeConfigFile } from '../../config/config-file.ts';
 import { type ConfigFlag, parseConfig, parseJoinFlag, parseMemberFlag } from '../../config/parse-config.ts';
-import { expandHome, resolveDataPath } from '../home-path.ts';
 import { collect } from '../client/request-options.ts';
+import { expandHome, resolveDataPath } from '../home-path.ts';
 import type { Terminal } from '../output/terminal.ts';
 
 /** Flags of `kindred server`, by the names commander gives them. */

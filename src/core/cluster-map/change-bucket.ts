@@ -6,11 +6,11 @@
  */
 
 import { grouped } from '../coordinator/failure.ts';
-import { ballotBound } from '../linearizable/revision-floor.ts';
 import type { Bucket } from '../layout/bucket.ts';
+import { hasSameOwners } from '../layout/same-owners.ts';
+import { ballotBound } from '../linearizable/revision-floor.ts';
 import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
 import type { Arrangement, ClusterMap } from './cluster-map.ts';
-import { hasSameOwners } from '../layout/same-owners.ts';
 
 export type BucketChange =
   | { readonly kind: 'changed'; readonly map: MapDraft }

@@ -4,12 +4,12 @@
  */
 
 import type { NodeId } from '../identity.ts';
-import { type Arrangement, type ClusterMap, type MapMember, membersOf } from './cluster-map.ts';
-import { copiesLeft } from './copies-left.ts';
 import { layoutProblems, ringNameOf, weightMax, weightMin, zoneLengthMax } from '../layout/layout.ts';
 import { Placement } from '../layout/placement.ts';
 import { hasSameOwners } from '../layout/same-owners.ts';
 import type { Hash64 } from '../layout/token.ts';
+import { type Arrangement, type ClusterMap, type MapMember, membersOf } from './cluster-map.ts';
+import { copiesLeft } from './copies-left.ts';
 
 export interface ChangeRequest {
   readonly add?: readonly MapMember[];
@@ -89,7 +89,10 @@ function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): Planned
   const isOneLost = request.lost?.some((id) => change?.without?.includes(id) !== true) ?? false;
   if (isSame(members, base.members) && !isOneLost) throw new Rejected('this changes nothing');
   if (isSame(members, present.members) && hasSameCopies(next, present)) {
-    throw new Rejected('this is how the cluster was before the change that is under way: abort that', 'state');
+    throw new Rejected(
+      'this is how the cluster was before the change that is under way: abort that',
+      'state',
+    );
   }
   const moves = movesBetween(map, present.members, members, hash);
   return { kind: 'planned', next, moves, notes: notesOn(map, next, { request, moves, hash }) };

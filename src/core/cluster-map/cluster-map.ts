@@ -139,7 +139,12 @@ export function partitionOwners(
   const added = other.filter((node) => !present.includes(node));
   if (added.length === 0 && other.length === present.length) return settled;
   if (step === 'copy') return { ...settled, learners: added };
-  return { homes: [...present, ...added], groups: [present, other], coordinatingReplicas: present, learners: nobody };
+  return {
+    homes: [...present, ...added],
+    groups: [present, other],
+    coordinatingReplicas: present,
+    learners: nobody,
+  };
 }
 
 /** The text in which a map is stored and sent. These names may not change. */

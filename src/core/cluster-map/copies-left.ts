@@ -1,9 +1,9 @@
 /** What is left of the keys when members are lost with their disks. */
 
 import type { NodeId, PartitionId } from '../identity.ts';
-import type { ClusterMap } from './cluster-map.ts';
 import { Placement } from '../layout/placement.ts';
 import type { Hash64 } from '../layout/token.ts';
+import type { ClusterMap } from './cluster-map.ts';
 
 /** Of the buckets with the fewest copies. */
 export interface CopiesLeft {

@@ -7,8 +7,8 @@
  * earlier releases would let everybody do everything.
  */
 
-import type { ClusterMap } from './cluster-map.ts';
 import { copiesMax, ownerClasses } from '../layout/owner-class.ts';
+import type { ClusterMap } from './cluster-map.ts';
 import { hasLinearizableBuckets } from './voting-stores.ts';
 
 export function formatOfMap(

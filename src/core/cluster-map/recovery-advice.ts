@@ -3,10 +3,10 @@
  * because the copy may be out of date. If a majority gets new stores at once, only an operator can accept the data that they hold.
  */
 
-import { electorateOf } from './paxos/voters.ts';
 import { quorumOf } from '../coordinator/consistency-level.ts';
 import type { NodeId } from '../identity.ts';
 import type { ClusterMap } from './cluster-map.ts';
+import { electorateOf } from './paxos/voters.ts';
 
 /** Returns the replica id of a member's current store, or `undefined` if the member is down. */
 type StoreOf = (node: NodeId) => number | undefined;

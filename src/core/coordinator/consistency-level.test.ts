@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { nodeId } from '../identity.ts';
 import {
-  responsesNeeded,
   type ConsistencyLevel,
   quorumOf,
   requirementOf,
+  responsesNeeded,
   restoreResponsesOf,
 } from './consistency-level.ts';
 
@@ -53,7 +53,8 @@ test('an explicit number of replicas is from 1 to N', () => {
   for (const n of sizes) {
     for (const count of [0, 1, n, n + 1, -1, 1.5, Number.NaN]) {
       const requirement = responsesNeeded({ kind: 'replicas', count }, n, 'read');
-      if (count === 1 || count === n) expect(requirement).toMatchObject({ kind: 'required', responses: count });
+      if (count === 1 || count === n)
+        expect(requirement).toMatchObject({ kind: 'required', responses: count });
       else expect(requirement.kind).toBe('invalid');
     }
   }

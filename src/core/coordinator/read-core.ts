@@ -14,13 +14,13 @@ import { type CausalContext, clockReaches, mergeRecords, type VersionedRecord } 
 import type { NodeId } from '../identity.ts';
 import type { ConflictPolicy } from '../layout/bucket.ts';
 import {
-  type ResponseGroup,
   allBits,
   bitsOfGroups,
   countBits,
   countIn,
-  replicasMax,
   lackingGroup,
+  type ResponseGroup,
+  replicasMax,
 } from './consistency-level.ts';
 import type { ReplicaFailure, ReplicaFailureReason } from './failure.ts';
 
@@ -333,7 +333,8 @@ export class ReadCore {
     }
     const nodes: NodeId[] = [];
     for (const [node, response] of this.#responses) {
-      if (response.full || known.has(response.digest) || (this.#fetchingBits & this.#bitOf(node)) !== 0) continue;
+      if (response.full || known.has(response.digest) || (this.#fetchingBits & this.#bitOf(node)) !== 0)
+        continue;
       known.add(response.digest);
       nodes.push(node);
     }

@@ -1,7 +1,7 @@
 /** Errors of operations that do not get the answers which their level asks for. */
 
 import type { NodeId } from '../identity.ts';
-import { type ResponseGroup, countIn, lackingGroup } from './consistency-level.ts';
+import { countIn, lackingGroup, type ResponseGroup } from './consistency-level.ts';
 import { type Failure, OperationError } from './failure.ts';
 
 /** Why nothing need be sent. `undefined`: enough nodes are up. */

@@ -9,7 +9,7 @@
 
 import { assert } from '../assert.ts';
 import type { NodeId } from '../identity.ts';
-import { type ResponseGroup, allBits, bitsOfGroups, countBits, replicasMax } from './consistency-level.ts';
+import { allBits, bitsOfGroups, countBits, type ResponseGroup, replicasMax } from './consistency-level.ts';
 import type { ReplicaFailure, ReplicaFailureReason } from './failure.ts';
 
 export type WriteStep =
@@ -141,7 +141,8 @@ export class WriteCore {
   /** The time is up. Homes that have not answered no longer count. */
   expire(): void {
     for (const node of this.#options.homes) this.failed(node, 'timed-out');
-    for (const fallback of [...(this.#fallbackNodes?.keys() ?? none)]) this.fallbackFailed(fallback, 'timed-out');
+    for (const fallback of [...(this.#fallbackNodes?.keys() ?? none)])
+      this.fallbackFailed(fallback, 'timed-out');
     this.#nextFallback = Number.POSITIVE_INFINITY;
   }
 

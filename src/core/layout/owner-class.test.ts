@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import type { Bucket } from './bucket.ts';
 import type { Arrangement } from '../cluster-map/cluster-map.ts';
 import { formatOfMap } from '../cluster-map/map-format.ts';
+import type { Bucket } from './bucket.ts';
 import { copiesMax, copiesOf, ownerClass, ownerClasses } from './owner-class.ts';
 
 test('each pair of numbers has a class of its own, in one byte, and N is the class of N', () => {

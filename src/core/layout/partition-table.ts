@@ -3,8 +3,8 @@
  * that nobody has asked for lately. An array then touches one line of memory, and a Map three.
  */
 
-import type { PartitionId } from '../identity.ts';
 import type { KeyPartition } from '../cluster-map/voting-stores.ts';
+import type { PartitionId } from '../identity.ts';
 
 export class PartitionTable<Value> {
   /** By number of copies, then by partition. */

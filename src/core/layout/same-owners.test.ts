@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
+import type { ClusterMap, MapMember } from '../cluster-map/cluster-map.ts';
 import { nodeId } from '../identity.ts';
 import type { Bucket } from './bucket.ts';
-import type { ClusterMap, MapMember } from '../cluster-map/cluster-map.ts';
 import { hasSameOwners } from './same-owners.ts';
 
 type Map = Pick<ClusterMap, 'present' | 'change'>;

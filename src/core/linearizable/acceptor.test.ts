@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { handleCall, type HeldRecord, type OwnerCall } from './acceptor.ts';
+import { type HeldRecord, handleCall, type OwnerCall } from './acceptor.ts';
 import { noPromise, type PartitionPromise } from './partition-promise.ts';
 import { roundOf, stampOf } from './stamp.ts';
 

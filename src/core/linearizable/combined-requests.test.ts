@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import type { LinearizableRecord } from './linearizable-record.ts';
 import type { Asking, OwnersCall } from './asking.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership } from './leadership.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import { type ServedRequest, serveRequest } from './serve-request.ts';
 import { stampOf } from './stamp.ts';
 

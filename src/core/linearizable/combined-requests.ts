@@ -4,11 +4,11 @@
  * revision.
  */
 
-import type { LinearizableRecord } from './linearizable-record.ts';
 import type { Asking } from './asking.ts';
 import { settle } from './key-agreement.ts';
 import { decideRequest, type KeyRequest, type RequestRules, type WaitingRequest } from './key-request.ts';
 import type { Leadership, LedKey } from './leadership.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 
 export type Turn =
   /** Nobody has made the request. */
@@ -38,7 +38,11 @@ export function* waitForTurn(lead: Leadership, key: LedKey, request: KeyRequest)
  * Makes the waiting requests, one after the other, starting from `record`, and returns what the last one made. Requests that
  * change nothing stay waiting: each learns the reason when its own turn comes.
  */
-export function withWaiting(key: LedKey, record: LinearizableRecord, rules: RequestRules): LinearizableRecord {
+export function withWaiting(
+  key: LedKey,
+  record: LinearizableRecord,
+  rules: RequestRules,
+): LinearizableRecord {
   if (key.waiting.length === 0) return record;
   let latest = record;
   const made = new Map<WaitingRequest, LinearizableRecord>();

@@ -1,8 +1,8 @@
 /** How a leader learns the state of a key, changes it, and makes sure that a majority of the owners holds it. */
 
-import type { LinearizableRecord } from './linearizable-record.ts';
 import type { Asking, ReportedCorruption } from './asking.ts';
 import type { Leadership, LedKey } from './leadership.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import { newestOf, stateOf } from './shown-state.ts';
 
 /** The newest state of the key. `undefined`: too few owners have answered. */
@@ -19,7 +19,11 @@ export function* latestState({ groups }: Leadership, key: LedKey): Asking<Linear
 }
 
 /** Makes a record the newest state of the key, and sends it to all owners. True: a majority holds it. */
-export function* writeRecord(key: LedKey, record: LinearizableRecord, mends?: ReportedCorruption): Asking<boolean> {
+export function* writeRecord(
+  key: LedKey,
+  record: LinearizableRecord,
+  mends?: ReportedCorruption,
+): Asking<boolean> {
   key.latest = record;
   key.writing = record;
   const responses = yield { kind: 'write', record, mends };

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
-import { type LinearizableRecord, absentSince } from './linearizable-record.ts';
 import type { Asking } from './asking.ts';
 import { writeRecord } from './key-agreement.ts';
 import { collectDeletion, isCollectable, repairRecord, rewriteRecord } from './key-maintenance.ts';
 import { Leadership } from './leadership.ts';
+import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 import { stampOf } from './stamp.ts';
 
 const deletion: LinearizableRecord = { ...absentSince(0), stamp: stampOf(1, 5), revision: stampOf(1, 4) };

@@ -1,9 +1,9 @@
 /** What a leader does for a key when no client asks: it collects deletions, mends damaged records, and hands keys over to new owners. */
 
-import type { LinearizableRecord } from './linearizable-record.ts';
 import type { Asking, ReportedCorruption } from './asking.ts';
 import { latestState, settle, writeRecord } from './key-agreement.ts';
 import type { Leadership, LedKey } from './leadership.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import { floorOf } from './shown-state.ts';
 import { roundOf } from './stamp.ts';
 
@@ -60,7 +60,11 @@ export function* repairRecord(lead: Leadership, key: LedKey): Asking<boolean> {
  * Writes the key again, whatever the owners hold. This is for an owner that reported a damaged record, and for a next owner: the
  * leader does not ask it yet, and it may have promised a later round than that of the record.
  */
-export function* rewriteRecord(lead: Leadership, key: LedKey, corruption?: ReportedCorruption): Asking<boolean> {
+export function* rewriteRecord(
+  lead: Leadership,
+  key: LedKey,
+  corruption?: ReportedCorruption,
+): Asking<boolean> {
   const state = yield* latestState(lead, key);
   if (state === undefined) return false;
   return yield* writeRecord(key, { ...state, stamp: lead.nextStamp() }, corruption);

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { type LinearizableRecord, absentSince } from './linearizable-record.ts';
 import { noRequests, type RequestMark, withRequest } from './applied-requests.ts';
 import { type Condition, decideRequest, type KeyRequest, type RequestRules } from './key-request.ts';
+import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 
 const data = Uint8Array.of(1);
 const mark: RequestMark = { id: new Uint8Array(8), body: 5 };

@@ -1,7 +1,7 @@
 /** What a client asks of a linearizable key, and what the leader makes of it. */
 
-import type { LinearizableRecord } from './linearizable-record.ts';
 import { findRequest, type RequestMark, withRequest } from './applied-requests.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import { isRevisionFloor } from './revision-floor.ts';
 
 /** What must be true for a write to happen. */

@@ -3,9 +3,9 @@
  * promised a greater one, or when the partition gets other owners. Then the process drops all of this.
  */
 
-import type { LinearizableRecord } from './linearizable-record.ts';
 import { requestsMax } from './applied-requests.ts';
 import type { WaitingRequest } from './key-request.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 import type { OwnerGroups } from './owner-groups.ts';
 import { roundOf, stampOf, stampsPerRound } from './stamp.ts';
 

@@ -4,6 +4,7 @@ import { expect, test } from 'vitest';
 import { MalformedError } from '../binary.ts';
 import { toHex } from '../bytes.ts';
 import { decodeRecord } from '../causality/record-codec.ts';
+import { noRequests, withRequest } from './applied-requests.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 import {
   decodeLinearizableRecord,
@@ -11,7 +12,6 @@ import {
   isLinearizableRecord,
   stampOfRecord,
 } from './linearizable-record-codec.ts';
-import { noRequests, withRequest } from './applied-requests.ts';
 
 const mark = { id: Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8), body: 0xa1b2c3d4 };
 const value: LinearizableRecord = {
@@ -23,7 +23,12 @@ const value: LinearizableRecord = {
   forgotten: 300,
   value: Uint8Array.of(0xca, 0xfe),
 };
-const deletion: LinearizableRecord = { ...value, expiresAt: undefined, requests: noRequests, value: undefined };
+const deletion: LinearizableRecord = {
+  ...value,
+  expiresAt: undefined,
+  requests: noRequests,
+  value: undefined,
+};
 
 test('the bytes of format 5 are fixed for ever', () => {
   const stamps = '03000008000000000100000800000000';

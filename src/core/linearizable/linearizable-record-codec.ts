@@ -15,8 +15,8 @@
  */
 
 import { ByteReader, ByteWriter, type Crc32, MalformedError, varintLength } from '../binary.ts';
-import type { LinearizableRecord } from './linearizable-record.ts';
 import { readRequests, writeRequests } from './applied-requests.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 
 const format = 5;
 const flagDeletion = 1;
@@ -86,7 +86,8 @@ export function stampOfRecord(bytes: Uint8Array, crc32?: Crc32): number {
 function openRecord(bytes: Uint8Array, crc32: Crc32 | undefined): ByteReader {
   const bodyLength = bytes.length - crcLength;
   if (bodyLength < fixedLength) throw new MalformedError('truncated');
-  if (!isLinearizableRecord(bytes)) throw new MalformedError(`record format ${bytes[0]} of a linearizable key`);
+  if (!isLinearizableRecord(bytes))
+    throw new MalformedError(`record format ${bytes[0]} of a linearizable key`);
   if (
     crc32 !== undefined &&
     crc32(bytes.subarray(0, bodyLength)) >>> 0 !== new ByteReader(bytes, bodyLength).u32()

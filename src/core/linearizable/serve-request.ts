@@ -1,12 +1,12 @@
 /** How a leader carries out the request of a client. */
 
-import type { LinearizableRecord } from './linearizable-record.ts';
 import type { Asking } from './asking.ts';
 import { waitForTurn, withWaiting } from './combined-requests.ts';
 import { type ExpiryClock, expires, onCurrentClock, remainingMicros } from './expiry.ts';
 import { latestState, settle, writeRecord } from './key-agreement.ts';
 import { decideRequest, type KeyRequest } from './key-request.ts';
 import type { Leadership, LedKey } from './leadership.ts';
+import type { LinearizableRecord } from './linearizable-record.ts';
 
 export type ServedRequest =
   /** `isReplayed`: by an earlier attempt at the same request. */

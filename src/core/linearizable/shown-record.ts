@@ -5,9 +5,9 @@ import { emptyClock } from '../causality/clocks.ts';
 import type { VersionedRecord } from '../causality/record.ts';
 import { decodeRecord } from '../causality/record-codec.ts';
 import type { TypedState } from '../crdt/typed-state.ts';
+import { decodeContent } from './key-content.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 import { decodeLinearizableRecord, isLinearizableRecord } from './linearizable-record-codec.ts';
-import { decodeContent } from './key-content.ts';
 import { clockOfRevision, dotOfRevision } from './revision-context.ts';
 
 /** With one version at most, whose dot is the revision. Throws MalformedError. */
@@ -34,5 +34,7 @@ export function shownRecord({ revision, writtenAt, expiresAt, value }: Lineariza
 
 /** Decodes a record of any key. `crc32`: as `decodeRecord` says. Throws MalformedError. */
 export function decodeShownRecord(bytes: Uint8Array, crc32?: Crc32): VersionedRecord {
-  return isLinearizableRecord(bytes) ? shownRecord(decodeLinearizableRecord(bytes, crc32)) : decodeRecord(bytes, crc32);
+  return isLinearizableRecord(bytes)
+    ? shownRecord(decodeLinearizableRecord(bytes, crc32))
+    : decodeRecord(bytes, crc32);
 }

@@ -1,6 +1,6 @@
 /** What several owners show of a key, taken together. */
 
-import { type LinearizableRecord, absentSince } from './linearizable-record.ts';
+import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 import { isMajority, type OwnerGroups } from './owner-groups.ts';
 
 /** What one owner shows. */

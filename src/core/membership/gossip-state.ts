@@ -166,7 +166,12 @@ export class GossipState {
    * Compares what this node knows with what another one knows. `from` is a random number: where not all fits, it decides with
    * which member to begin, so that each gets its turn.
    */
-  response(theirs: readonly MemberDigest[], bytesMax: number, from: number, wallMicros: number): GossipResponse {
+  response(
+    theirs: readonly MemberDigest[],
+    bytesMax: number,
+    from: number,
+    wallMicros: number,
+  ): GossipResponse {
     let wanted: MemberDigest[] = [];
     const behind: MemberDigest[] = [];
     for (const digest of theirs) {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { nodeId } from '../identity.ts';
 import type { MapMember } from '../cluster-map/cluster-map.ts';
+import { nodeId } from '../identity.ts';
 import { mayAdoptMap } from './stranger-map.ts';
 
 const mapOf = (number: number, origin: string, ...ids: string[]) => ({

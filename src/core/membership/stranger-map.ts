@@ -4,8 +4,8 @@
  * clone of this one, and adopting its map would replace this cluster's members, buckets and permissions.
  */
 
-import type { NodeId } from '../identity.ts';
 import { type ClusterMap, membersOf } from '../cluster-map/cluster-map.ts';
+import type { NodeId } from '../identity.ts';
 
 type KnownMap = Pick<ClusterMap, 'number' | 'origin' | 'partitions' | 'present' | 'change'>;
 

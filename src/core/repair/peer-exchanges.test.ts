@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import {
   collectableBefore,
-  exchangesKeptMax,
   type EndedExchange,
+  exchangesKeptMax,
+  matureExchange,
   noExchanges,
   type PeerExchanges,
   relyOn,
-  matureExchange,
   settledExchange,
   stillHolds,
   stillValid,

@@ -1,6 +1,6 @@
 /** Which homes of a partition a scan asks: as few as its level needs, the nearest ones. */
 
-import { type ResponseGroup, countIn, lackingGroup } from '../coordinator/consistency-level.ts';
+import { countIn, lackingGroup, type ResponseGroup } from '../coordinator/consistency-level.ts';
 import type { NodeId } from '../identity.ts';
 
 /** `nearest`: the homes that can be asked, the nearest first. `undefined`: they are too few. */

@@ -10,7 +10,7 @@
  */
 
 import type { NodeId, PartitionId } from '../identity.ts';
-import { type ReplicasOf, planOf } from './followed-replicas.ts';
+import { planOf, type ReplicasOf } from './followed-replicas.ts';
 import { type FollowedPlace, isLater, type LogPlace, type ResumePoint } from './resume-point.ts';
 
 /** What a watch may follow: the homes of the partitions that are watched. */

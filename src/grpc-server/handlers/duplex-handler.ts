@@ -8,13 +8,13 @@ import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import type { LongStream } from '../call-rules.ts';
 import { addressAt, rightsOf } from '../caller-access.ts';
-import { GrpcJsCall, requestReceived, streamOf } from '../transports/grpc-js-call.ts';
-import type { HandlerParts } from './handler-parts.ts';
 import type { ShownHeaders } from '../incoming-call.ts';
-import { responseSender, type MessageSender } from './message-sender.ts';
 import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { DuplexCall, DuplexListener } from '../service.ts';
 import { grpcStatusOf } from '../status.ts';
+import { GrpcJsCall, requestReceived, streamOf } from '../transports/grpc-js-call.ts';
+import type { HandlerParts } from './handler-parts.ts';
+import { type MessageSender, responseSender } from './message-sender.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: the message types are those of the handler, checked by `service`
 export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCall {

@@ -7,9 +7,9 @@
  */
 
 import type { StatusObject } from '@grpc/grpc-js';
+import type { CallStream } from '../incoming-call.ts';
 import { streamOf } from '../transports/grpc-js-call.ts';
 import type { HandlerParts } from './handler-parts.ts';
-import type { CallStream } from '../incoming-call.ts';
 
 /** What a sender needs of grpc-js's streams. */
 export interface MessageSink {

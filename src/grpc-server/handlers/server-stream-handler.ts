@@ -8,12 +8,12 @@ import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import type { LongStream } from '../call-rules.ts';
 import { addressAt, rejectionOf, rightsOf } from '../caller-access.ts';
-import { GrpcJsCall, requestReceived } from '../transports/grpc-js-call.ts';
-import type { HandlerParts } from './handler-parts.ts';
 import type { ShownHeaders } from '../incoming-call.ts';
-import { responseSender, type MessageSender } from './message-sender.ts';
 import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { StreamingCall } from '../service.ts';
+import { GrpcJsCall, requestReceived } from '../transports/grpc-js-call.ts';
+import type { HandlerParts } from './handler-parts.ts';
+import { type MessageSender, responseSender } from './message-sender.ts';
 
 /** Bytes of the answers of one batch that are held or being made. */
 const streamBytesMax = 4 * 1024 * 1024;

@@ -11,7 +11,7 @@ import { RepeatedFields } from '../../http2/hpack-encoder.ts';
 import type { RequestHead } from '../../http2/request-head.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { Http2Stream, Session, StreamReceiver } from '../../http2/stream.ts';
-import { responseFields, failureBlock } from '../failure-block.ts';
+import { failureBlock, responseFields } from '../failure-block.ts';
 import { framed, isPlainType, ownHeaders, prefixBytes, timeoutMsOf } from '../grpc-protocol.ts';
 import {
   type CallRoutes,

@@ -8,10 +8,10 @@ import type { Caller } from '../../core/tls/caller.ts';
 import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import { addressAt, rejectionOf, rightsOf, whenVerified } from '../caller-access.ts';
-import type { HandlerParts } from './handler-parts.ts';
 import type { CallStream, IncomingUnaryCall, TakeUnaryCall } from '../incoming-call.ts';
 import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { Call } from '../service.ts';
+import type { HandlerParts } from './handler-parts.ts';
 import type { UnreadResponse } from './unread-responses.ts';
 
 /** The part of the service that handles this method. */

@@ -2,9 +2,9 @@
 
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { status } from '@grpc/grpc-js';
-import { hasReceivedRequest } from './grpc-js-call.ts';
 import { previousAttemptsHeader, type RejectUnread } from '../incoming-call.ts';
 import { detailsTrailer, neverRepeat, pushbackTrailer } from '../status.ts';
+import { hasReceivedRequest } from './grpc-js-call.ts';
 
 /** The header in the form that grpc-js reads. */
 const timeout = /(\d{1,8})\s*([HMS])/;

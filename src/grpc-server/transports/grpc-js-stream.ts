@@ -11,8 +11,8 @@ import { encodeFields, type Field } from '../../http2/hpack-encoder.ts';
 import type { RequestHead } from '../../http2/request-head.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { Http2Stream, Session, StreamReceiver } from '../../http2/stream.ts';
-import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
 import type { RejectUnread } from '../incoming-call.ts';
+import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
 
 /** Members of grpc-js that are used here although they are not public. `server.test.ts` fails if one goes. */
 interface GrpcJsInternals {

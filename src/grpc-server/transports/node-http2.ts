@@ -19,7 +19,6 @@ import type { Env } from '../../env/env.ts';
 import { endWhenOld } from '../../http2/connection-age.ts';
 import { initialWindow, windowMax } from '../../http2/frame.ts';
 import { connectionWindow } from '../../http2/receive-window.ts';
-import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
 import { framed, isPlainType, ownHeaders, prefixBytes, timeoutMsOf } from '../grpc-protocol.ts';
 import {
   type CallRoutes,
@@ -30,6 +29,7 @@ import {
   type ShownHeaders,
   type TakeUnaryCall,
 } from '../incoming-call.ts';
+import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
 import { ageGraceMs } from './own-connections.ts';
 
 export interface NodeHttp2Options {

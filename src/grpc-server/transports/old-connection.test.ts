@@ -1,8 +1,8 @@
 /** What becomes of long streams when their connection has reached `limits.connection_age_ms`. */
 
 import { expect, test } from 'vitest';
-import { clientsOf, failureOf, startClientPort } from '../../../test/support/grpc/client-port.ts';
 import { withLateTimers } from '../../../test/support/fakes/late-timers.ts';
+import { clientsOf, failureOf, startClientPort } from '../../../test/support/grpc/client-port.ts';
 import { ageGraceMs } from './own-connections.ts';
 
 const put = (id: number) => ({

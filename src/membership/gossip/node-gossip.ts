@@ -11,12 +11,12 @@ import type { FrameStream, Network } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Admit } from '../../peer-link/hello.ts';
+import type { LivenessState } from '../liveness/liveness.ts';
 import { Gossip, type GossipPeer } from './gossip.ts';
 import { GossipCodec } from './gossip-codec.ts';
 import { type GossipCounters, GossipExchange } from './gossip-exchange.ts';
 import { GossipServer } from './gossip-server.ts';
 import { GossipedVerdicts } from './gossiped-verdicts.ts';
-import type { LivenessState } from '../liveness/liveness.ts';
 import type { VerdictBoard } from './verdict-board.ts';
 
 export interface NodeGossipDependencies {

@@ -4,9 +4,9 @@ import type { Env } from '../../env/env.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { HeartbeatRequest, HeartbeatResponse, type Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import { type Admit, rejectionOf } from '../../peer-link/hello.ts';
-import { probesMax } from './heartbeat.ts';
 import type { StoreWitness } from '../store-witness.ts';
 import type { StoredMarks } from '../stored-watermarks.ts';
+import { probesMax } from './heartbeat.ts';
 
 /** What the answering side needs. */
 export interface HeartbeatServerDependencies {

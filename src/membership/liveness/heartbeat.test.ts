@@ -2,11 +2,11 @@ import { expect, test } from 'vitest';
 import { heartbeatWorld, helloOf, host } from '../../../test/support/services/heartbeat-world.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { HeartbeatRequest, HeartbeatResponse, type Hello } from '../../gen/kindred/peer/v1/peer.ts';
+import { StoreWitness } from '../store-witness.ts';
+import { StoredMarks } from '../stored-watermarks.ts';
 import type { HeartbeatDependencies } from './heartbeat.ts';
 import { HeartbeatServer } from './heartbeat-server.ts';
 import { AccrualLiveness } from './liveness.ts';
-import { StoreWitness } from '../store-witness.ts';
-import { StoredMarks } from '../stored-watermarks.ts';
 
 test('every 500 ms an answer gives the round trip and the offset of the clocks', async () => {
   const { env, samples, events, ask, response } = heartbeatWorld(3);

@@ -6,6 +6,7 @@
  */
 
 import { assert } from '../../core/assert.ts';
+import { Backoff } from '../../env/backoff.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import {
@@ -14,11 +15,10 @@ import {
   type Hello,
   type ProbeResult,
 } from '../../gen/kindred/peer/v1/peer.ts';
-import { Backoff } from '../../peer-link/backoff.ts';
 import { rejectionIn } from '../../peer-link/hello.ts';
-import type { HeartbeatSample } from './liveness.ts';
 import type { StoreWitness } from '../store-witness.ts';
 import type { StoredMarks } from '../stored-watermarks.ts';
+import type { HeartbeatSample } from './liveness.ts';
 
 /**
  * How the channel ended. `stopping`: the peer closed it in an orderly way. `refused`: the peer is alive, but the two must not

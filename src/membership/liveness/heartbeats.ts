@@ -11,11 +11,11 @@ import type { FrameStream, Network } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Admit } from '../../peer-link/hello.ts';
+import { StoreWitness } from '../store-witness.ts';
+import { StoredMarks } from '../stored-watermarks.ts';
 import { Heartbeat } from './heartbeat.ts';
 import { HeartbeatServer } from './heartbeat-server.ts';
 import type { AccrualLiveness } from './liveness.ts';
-import { StoreWitness } from '../store-witness.ts';
-import { StoredMarks } from '../stored-watermarks.ts';
 
 export interface HeartbeatsDependencies {
   readonly env: Env;

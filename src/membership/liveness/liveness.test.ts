@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { livenessWorld, sample, steps } from '../../../test/support/services/liveness-world.ts';
 import { SeededRandom } from '../../../test/support/fakes/seeded-random.ts';
+import { livenessWorld, sample, steps } from '../../../test/support/services/liveness-world.ts';
 
 test('this node is up, a stranger is failed, a peer not yet heard is suspect', () => {
   const { liveness } = livenessWorld(['n2', 'n3']);

@@ -4,16 +4,20 @@ import type { SampledStore } from '../../api/admin/divergence.ts';
 import type { Config } from '../../config/config.ts';
 import type { Coordinator } from '../../coordinator/coordinator.ts';
 import { MalformedError } from '../../core/binary.ts';
+import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
 import { nodeId, type PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
-import { StoreCatchUp } from '../../linearizable/store-catch-up.ts';
 import { leaderOf } from '../../linearizable/peer-owner.ts';
+import { StoreCatchUp } from '../../linearizable/store-catch-up.ts';
 import type { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { Logger } from '../../observe/log.ts';
-import { AntiEntropy, type ComparedPeer, type EndedExchange } from '../../repair/anti-entropy/anti-entropy.ts';
+import {
+  AntiEntropy,
+  type ComparedPeer,
+  type EndedExchange,
+} from '../../repair/anti-entropy/anti-entropy.ts';
 import { exchangeCalls } from '../../repair/anti-entropy/exchange-calls.ts';
 import type { PeerPlace } from '../../repair/anti-entropy/exchange-peer.ts';
 import { Operations } from '../../repair/operations.ts';

@@ -1,9 +1,9 @@
 /** Exports and imports records. Part of the composition root. */
 
-import { exportService } from '../../api/transfer/export-service.ts';
 import { RevisionAdvance } from '../../api/linearizable/revision-advance.ts';
-import type { Service } from '../../grpc-server/service.ts';
+import { exportService } from '../../api/transfer/export-service.ts';
 import type { Config } from '../../config/config.ts';
+import type { Service } from '../../grpc-server/service.ts';
 import type { NodeParts } from './wiring.ts';
 
 export function wireExport(parts: NodeParts, { timeouts, limits }: Config): Service {

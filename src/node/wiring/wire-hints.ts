@@ -9,15 +9,15 @@ import type { HintedWrites } from '../../coordinator/hinted-write.ts';
 import type { MergeResponse, ReplicaClient } from '../../coordinator/replica-client.ts';
 import { coordinatingReplicasOf } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
-import type { NodeId } from '../../core/identity.ts';
 import { isSettled } from '../../core/cluster-map/settled-stores.ts';
+import type { NodeId } from '../../core/identity.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { hintCalls } from '../../repair/hints/hint-calls.ts';
-import { HintTransfer } from '../../repair/hints/hint-transfer.ts';
 import { type DroppedHint, HintKeeper } from '../../repair/hints/hint-keeper.ts';
 import { type HintDelivery, HintReplay } from '../../repair/hints/hint-replay.ts';
+import { HintTransfer } from '../../repair/hints/hint-transfer.ts';
 import { HintedWriter } from '../../repair/hints/hinted-write.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 import type { Foundation } from '../foundation.ts';
@@ -96,7 +96,9 @@ export function replayHints(
       mapNumber: () => layout.version,
       markOf: (node) => peers.storedMarkOf(node),
       isSettled: (record) =>
-        coordinatingReplicasOf(decodeRecord(record, crc32)).some((coordinatingReplica) => isSettled(layout.map.settled, coordinatingReplica)),
+        coordinatingReplicasOf(decodeRecord(record, crc32)).some((coordinatingReplica) =>
+          isSettled(layout.map.settled, coordinatingReplica),
+        ),
       deliver: (target, { recordKey, record, receiverMark }, mapNumber) =>
         new Promise((resolve) => {
           const options = { origin: 'hint', sync: true, receiverMark } as const;

@@ -1,7 +1,7 @@
 /** KeyValueService, with what it needs of the node. Part of the composition root. */
 
-import type { ScanDependencies } from '../../api/scan/scan-stream.ts';
 import { type KeyValueService, keyValueService } from '../../api/key-value/key-value-service.ts';
+import type { ScanDependencies } from '../../api/scan/scan-stream.ts';
 import type { Config } from '../../config/config.ts';
 import type { Coordinator } from '../../coordinator/coordinator.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';

@@ -4,10 +4,10 @@
 
 import type { KeyValueService } from '../../api/key-value/key-value-service.ts';
 import { MalformedError } from '../../core/binary.ts';
-import type { NodeId } from '../../core/identity.ts';
 import { bucketsToForget } from '../../core/cluster-map/deleted-buckets.ts';
-import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { keyRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
+import type { NodeId } from '../../core/identity.ts';
+import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { NotLeadingError } from '../../core/linearizable/not-leading.ts';
 import { Deadlines } from '../../env/deadlines.ts';
 import type { KeyLed } from '../../gen/kindred/peer/v1/peer.ts';
@@ -77,7 +77,8 @@ export function wireLinearizable(
     promiseOf: (place) => store.promises.get(place),
     isUp: isResponding,
     isDiskBehind: () => store.queuedBytes > queuedBytesMax || storeRebuild.isCopying,
-    onCorrupt: ({ recordKey, replication }, corruption) => keyMaintenance.damaged(recordKey, replication, corruption),
+    onCorrupt: ({ recordKey, replication }, corruption) =>
+      keyMaintenance.damaged(recordKey, replication, corruption),
     onTaken: () => metrics.linearizable.taken(),
     onEnded: (why) => metrics.linearizable.ended(why),
     onContended: () => metrics.linearizable.contended(),

@@ -1,17 +1,24 @@
 /** How a node copies whole partitions from other owners. Part of the composition root. */
 
 import type { Config } from '../../config/config.ts';
+import { copySources } from '../../core/cluster-map/copy-sources.ts';
+import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { keyRanges } from '../../core/layout/bucket-ranges.ts';
-import { copySources } from '../../core/cluster-map/copy-sources.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
-import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
 import { leafOf } from '../../core/repair/merkle-tree.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
-import { CopiedRecords, type CopiedRecordsDependencies } from '../../reconfiguration/rebalance/copied-records.ts';
+import {
+  CopiedRecords,
+  type CopiedRecordsDependencies,
+} from '../../reconfiguration/rebalance/copied-records.ts';
 import { CopyPace } from '../../reconfiguration/rebalance/copy-pace.ts';
-import { type CopyCounts, copyPartitions, type ReadRange } from '../../reconfiguration/rebalance/partition-copy.ts';
+import {
+  type CopyCounts,
+  copyPartitions,
+  type ReadRange,
+} from '../../reconfiguration/rebalance/partition-copy.ts';
 import { rangeCalls } from '../../reconfiguration/rebalance/range-calls.ts';
 import type { Foundation } from '../foundation.ts';
 import type { ReplicaParts } from './wire-replica.ts';

@@ -2,9 +2,9 @@
 
 import type { Config } from '../../config/config.ts';
 import { softwareVersion } from '../../config/software-version.ts';
-import { type NodeId, nodeId } from '../../core/identity.ts';
 import { encodeAddress } from '../../core/cluster-map/member-address.ts';
 import { hasTransferredAllData } from '../../core/cluster-map/removal.ts';
+import { type NodeId, nodeId } from '../../core/identity.ts';
 import { tokenText } from '../../core/layout/token.ts';
 import { newestLinearizableFormat } from '../../core/membership/storage-format.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
@@ -123,7 +123,9 @@ export function wirePeers(
       if (options.newestFormat !== undefined) return options.newestFormat;
       if (isTaken(groupsFormat, groups.isWanted)) return groupsFormat;
       if (isTaken(dataTypesFormat, dataTypes.isWanted)) return dataTypesFormat;
-      return isTaken(closedEpochsFormat, closing.isFormatWanted) ? closedEpochsFormat : newestLinearizableFormat;
+      return isTaken(closedEpochsFormat, closing.isFormatWanted)
+        ? closedEpochsFormat
+        : newestLinearizableFormat;
     },
     others: () => layout.others.map(({ id }) => id),
     generation: options.startedAtMicros,

@@ -1,11 +1,11 @@
 /** How the node follows the cluster map, and what it does when owners change. Part of the composition root. */
 
 import { softwareVersion } from '../../config/software-version.ts';
-import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { type ClusterMap, decodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { encodeAddress, type MemberAddress } from '../../core/cluster-map/member-address.ts';
-import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { isOfLostPart } from '../../core/cluster-map/recovered-map.ts';
+import type { NodeId, PartitionId } from '../../core/identity.ts';
+import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { mayAdoptMap } from '../../core/membership/stranger-map.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
@@ -13,19 +13,19 @@ import type { FrameStream } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { askForMap } from '../../reconfiguration/cluster-map/ask-for-map.ts';
+import { WaitingNodes } from '../../reconfiguration/cluster-map/waiting-nodes.ts';
 import { ChangePart, type ExchangeEnd } from '../../reconfiguration/rebalance/change-part.ts';
 import type { DroppedBuckets } from '../../reconfiguration/rebalance/dropped-buckets.ts';
 import { Reconfiguration } from '../../reconfiguration/reconfiguration.ts';
-import { WaitingNodes } from '../../reconfiguration/cluster-map/waiting-nodes.ts';
 import type { AntiEntropy } from '../../repair/anti-entropy/anti-entropy.ts';
 import { noCounts } from '../../repair/anti-entropy/exchange-run.ts';
 import type { HintTransfer } from '../../repair/hints/hint-transfer.ts';
 import { findSettledEpoch } from '../../repair/hints/settled-epoch.ts';
 import { EngineError } from '../../storage/engine.ts';
 import type { Foundation } from '../foundation.ts';
-import { type UnownedRecords, wireUnownedRecords } from './wire-unowned-records.ts';
 import type { CopyPartitions } from './wire-partition-copy.ts';
 import type { ReplicaParts } from './wire-replica.ts';
+import { type UnownedRecords, wireUnownedRecords } from './wire-unowned-records.ts';
 
 /** What follows the cluster map, in a node. */
 export interface ReconfigurationParts {

@@ -1,7 +1,7 @@
 /** How a store that takes the place of a lost one gets its linearizable keys. Part of the composition root. */
 
-import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
+import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import { EngineError } from '../../storage/engine.ts';
 import type { Foundation } from '../foundation.ts';

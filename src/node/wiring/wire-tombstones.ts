@@ -3,8 +3,8 @@
 import type { Config } from '../../config/config.ts';
 import type { HybridClock } from '../../core/causality/clocks.ts';
 import { type ClusterMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
-import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { isSettled } from '../../core/cluster-map/settled-stores.ts';
+import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { Logger } from '../../observe/log.ts';
 import { type ExchangeLog, openExchangeLog } from '../../repair/anti-entropy/exchange-log.ts';
@@ -155,7 +155,8 @@ export function wireTombstones(
       isReplica: ({ partition, bucket }) =>
         layout.placementFor(bucket.replication).isReplica(partition, layout.self.id),
       throttle: background.throttle('comparison'),
-      collectLinearizable: (place, record) => parts.collectLinearizable(place, checked.check.isForgettable(place, record)),
+      collectLinearizable: (place, record) =>
+        parts.collectLinearizable(place, checked.check.isForgettable(place, record)),
       onError,
     },
     { graceMs },

@@ -1,10 +1,13 @@
 /** How a node drops records that it no longer owns. Part of the composition root. */
 
-import type { PartitionId } from '../../core/identity.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import type { PartitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import { dropUnownedRecords, type UnownedRecordsDependencies } from '../../reconfiguration/rebalance/unowned-records.ts';
+import {
+  dropUnownedRecords,
+  type UnownedRecordsDependencies,
+} from '../../reconfiguration/rebalance/unowned-records.ts';
 import type { Foundation } from '../foundation.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 

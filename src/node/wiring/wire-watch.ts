@@ -4,7 +4,6 @@
  */
 
 import { watchService } from '../../api/watch/watch-service.ts';
-import type { Service } from '../../grpc-server/service.ts';
 import type { Config } from '../../config/config.ts';
 import { MalformedError } from '../../core/binary.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
@@ -15,6 +14,7 @@ import { watchTokenForm } from '../../core/watch/resume-point.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { type FollowChanges, ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
+import type { Service } from '../../grpc-server/service.ts';
 import type { KeyOperations } from '../../linearizable/key-operation.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { CallOutcome } from '../../peer-link/peer-calls.ts';
@@ -23,7 +23,7 @@ import type { AntiEntropy, EndedExchange } from '../../repair/anti-entropy/anti-
 import { noCounts } from '../../repair/anti-entropy/exchange-run.ts';
 import { EngineError } from '../../storage/engine.ts';
 import { ChangeFeed, type ShowRecord } from '../../watch/change-feed.ts';
-import { serveFollower, type FollowCallsDependencies, waitMsMax } from '../../watch/follow-calls.ts';
+import { type FollowCallsDependencies, serveFollower, waitMsMax } from '../../watch/follow-calls.ts';
 import { FollowedShares, type WatchedLayout } from '../../watch/followed-share.ts';
 import { HeldRecords } from '../../watch/held-records.ts';
 import { SettledChanges } from '../../watch/settled-changes.ts';

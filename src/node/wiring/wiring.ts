@@ -3,9 +3,8 @@
  * other; each declares what it needs from the others.
  */
 
-import type { ScanDependencies } from '../../api/scan/scan-stream.ts';
 import type { KeyValueService } from '../../api/key-value/key-value-service.ts';
-import type { Service } from '../../grpc-server/service.ts';
+import type { ScanDependencies } from '../../api/scan/scan-stream.ts';
 import type { Config } from '../../config/config.ts';
 import type { Coordinator } from '../../coordinator/coordinator.ts';
 import { LocalReplica } from '../../coordinator/local-replica.ts';
@@ -15,6 +14,7 @@ import { HotSpots } from '../../core/traffic/hot-spots.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
+import type { Service } from '../../grpc-server/service.ts';
 import type { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { type ReplyBody, replicaError } from '../../peer-link/peer-calls.ts';

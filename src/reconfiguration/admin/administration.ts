@@ -18,12 +18,12 @@
 
 import type { AccessPolicy } from '../../core/access/access-policy.ts';
 import type { AccessChange } from '../../core/access/change-access.ts';
-import type { NodeId } from '../../core/identity.ts';
-import type { Bucket } from '../../core/layout/bucket.ts';
 import type { BucketSettings } from '../../core/cluster-map/change-bucket.ts';
 import type { PlannedMoves } from '../../core/cluster-map/change-plan.ts';
 import type { ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import type { CopiesLeft } from '../../core/cluster-map/copies-left.ts';
+import type { NodeId } from '../../core/identity.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 
 export interface Administration {

@@ -3,9 +3,6 @@
 import type { AccessPolicy } from '../../core/access/access-policy.ts';
 import type { AccessChange } from '../../core/access/change-access.ts';
 import { mapWithAccess } from '../../core/access/map-with-access.ts';
-import { quorumOf } from '../../core/coordinator/consistency-level.ts';
-import type { NodeId } from '../../core/identity.ts';
-import type { Bucket } from '../../core/layout/bucket.ts';
 import {
   addBucket,
   advanceRevisions,
@@ -19,10 +16,15 @@ import { abortChange, beginChange, type MapDraft, nextStepOf } from '../../core/
 import { type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { formatOfMap } from '../../core/cluster-map/map-format.ts';
 import { clusterRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
+import { quorumOf } from '../../core/coordinator/consistency-level.ts';
+import type { NodeId } from '../../core/identity.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
 import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
 import type { ChangeProgress, Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
+import type { NextMap } from '../cluster-map/next-map.ts';
+import type { MemberReports } from '../member-reports.ts';
 import {
   type Administration,
   type ChangePlan,
@@ -36,8 +38,6 @@ import {
   rejected,
 } from './administration.ts';
 import { recoverCluster } from './cluster-recovery.ts';
-import type { MemberReports } from '../member-reports.ts';
-import type { NextMap } from '../cluster-map/next-map.ts';
 import type { ChangeObserver } from './observed-change.ts';
 import type { PlannedChanges } from './planned-changes.ts';
 

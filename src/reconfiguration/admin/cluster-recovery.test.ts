@@ -67,7 +67,9 @@ test('what is no case for a recovery is refused, and the refusal says what to do
   expect(await rejection('n1 n3')).toContain('n3 is up');
   expect(await rejection('n1')).toBe('n2 cannot be reached: start it, or name it with --lost as well');
   cluster.member('n3').release = { softwareVersion: '0.1.0', newestStorageFormat: 3 };
-  expect(await rejection('n1 n2')).toContain('n3 runs 0.1.0, which cannot recover a cluster: upgrade it first');
+  expect(await rejection('n1 n2')).toContain(
+    'n3 runs 0.1.0, which cannot recover a cluster: upgrade it first',
+  );
 });
 
 test('a node that answers is not lost, although nothing was heard of it lately', async () => {

@@ -3,16 +3,16 @@
  * a map that names new deciders (core/layout/recovered-map.ts).
  */
 
-import { electorateOf } from '../../core/cluster-map/paxos/voters.ts';
-import type { NodeId } from '../../core/identity.ts';
 import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { copiesLeft } from '../../core/cluster-map/copies-left.ts';
+import { electorateOf } from '../../core/cluster-map/paxos/voters.ts';
 import { recoveredMap } from '../../core/cluster-map/recovered-map.ts';
+import type { NodeId } from '../../core/identity.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
-import { type RecoveredCluster, type RecoveryWish, type Rejection, rejected } from './administration.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
+import { type RecoveredCluster, type RecoveryWish, type Rejection, rejected } from './administration.ts';
 
 export interface RecoveryDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'hash64'>;
@@ -37,7 +37,10 @@ export async function recoverCluster(
   const { layout, next, storesOf } = deps;
   const { clusterId } = layout.map;
   if (confirm !== clusterId)
-    return rejected('request', `this is the cluster ${clusterId}: if you mean it, add --confirm ${clusterId}`);
+    return rejected(
+      'request',
+      `this is the cluster ${clusterId}: if you mean it, add --confirm ${clusterId}`,
+    );
   const problem = await levelSurvivors(deps, lost);
   if (problem !== undefined) return problem;
   const forgetful = forgetfulVoters(deps, layout.map, lost);
@@ -100,7 +103,10 @@ function lostProblem(
   if (stranger !== undefined)
     return rejected('request', `${stranger} is no member: members are ${members.join(', ')}`);
   if (lost.includes(self.id))
-    return rejected('request', `${self.id} is the node that you ask, so it is not lost: name only the others`);
+    return rejected(
+      'request',
+      `${self.id} is the node that you ask, so it is not lost: name only the others`,
+    );
   const alive = lost.find((id) => handshakeOf(id) !== undefined);
   return alive && notLost(alive);
 }

@@ -3,9 +3,9 @@
  * that join later and nodes of release 0.2.0 take addresses only from the map.
  */
 
-import type { NodeId } from '../../core/identity.ts';
 import { followedBy } from '../../core/cluster-map/change-steps.ts';
 import { mapAt } from '../../core/cluster-map/member-address.ts';
+import type { NodeId } from '../../core/identity.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { NextMap } from './next-map.ts';

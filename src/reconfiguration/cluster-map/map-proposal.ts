@@ -1,13 +1,13 @@
 /** Has the next cluster map decided. It asks the deciders of the present map for their votes, with one ballot after another. */
 
+import { type ClusterMap, decodeMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { BallotCount } from '../../core/cluster-map/paxos/ballot-count.ts';
 import { type Electorate, electorateOf, type Voter } from '../../core/cluster-map/paxos/voters.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { type ClusterMap, decodeMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
 import type { Env } from '../../env/env.ts';
 import type { MapVote } from '../../gen/kindred/peer/v1/peer.ts';
+import type { MemberCalls, Response } from '../member-calls.ts';
 import type { MapVoter } from './map-voter.ts';
-import type { Response, MemberCalls } from '../member-calls.ts';
 
 /** The map that was decided need not be the one that was proposed. */
 export type ProposalOutcome =

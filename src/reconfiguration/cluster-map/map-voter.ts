@@ -3,6 +3,8 @@
  * the node only when it is on stable storage. A node that forgot a vote could help to decide two maps with the same number.
  */
 
+import { type ClusterMap, decodeMap, encodeMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { formatOfMap } from '../../core/cluster-map/map-format.ts';
 import {
   type AcceptorState,
   accept,
@@ -15,10 +17,8 @@ import {
 } from '../../core/cluster-map/paxos/acceptor.ts';
 import { ballotAbove } from '../../core/cluster-map/paxos/ballot.ts';
 import { electorateOf, mayVote } from '../../core/cluster-map/paxos/voters.ts';
-import type { NodeId } from '../../core/identity.ts';
-import { type ClusterMap, decodeMap, encodeMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
-import { formatOfMap } from '../../core/cluster-map/map-format.ts';
 import { recoveredNumber } from '../../core/cluster-map/recovered-map.ts';
+import type { NodeId } from '../../core/identity.ts';
 import type { Hello, MapVote, VoteOnMap } from '../../gen/kindred/peer/v1/peer.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 

@@ -1,23 +1,23 @@
 /** Produces the next cluster map: names its deciders, has it decided, takes it and sends it to the members. */
 
-import { chooseVoters, electorateOf, survivorsOf } from '../../core/cluster-map/paxos/voters.ts';
-import type { NodeId } from '../../core/identity.ts';
 import type { MapDraft } from '../../core/cluster-map/change-steps.ts';
 import {
   type ClusterMap,
-  type VoterEntry,
   decodeMap,
   encodeMap,
   type MapMember,
   membersOf,
+  type VoterEntry,
 } from '../../core/cluster-map/cluster-map.ts';
+import { chooseVoters, electorateOf, survivorsOf } from '../../core/cluster-map/paxos/voters.ts';
 import { recoveredNumber } from '../../core/cluster-map/recovered-map.ts';
 import { roundsFromOf, votersOf } from '../../core/cluster-map/voting-stores.ts';
+import type { NodeId } from '../../core/identity.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { MemberCalls } from '../member-calls.ts';
 import type { MapKeeper } from './map-keeper.ts';
 import { type MapProposalDependencies, proposeMap } from './map-proposal.ts';
-import type { MemberCalls } from '../member-calls.ts';
 
 export interface NextMapDependencies {
   readonly env: MapProposalDependencies['env'];

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { nodeId } from '../../core/identity.ts';
 import type { ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
+import { nodeId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { GrpcNetwork } from '../../peer-link/grpc-network.ts';
 import { JoinError, type WaitToJoinOptions, waitToJoin } from './wait-to-join.ts';

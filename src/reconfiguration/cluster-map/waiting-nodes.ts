@@ -1,7 +1,7 @@
 /** The nodes that wait to be added to the cluster, as far as this member knows. They get the cluster map, and nothing else. */
 
-import { nodeId } from '../../core/identity.ts';
 import { type ClusterMap, encodeMap, type MapMember } from '../../core/cluster-map/cluster-map.ts';
+import { nodeId } from '../../core/identity.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
 

@@ -3,17 +3,17 @@
  * more rarely, in case the first cannot. Several may act at the same time, because only one map with each number is decided.
  */
 
-import { electorateOf, mayVote } from '../../core/cluster-map/paxos/voters.ts';
-import type { NodeId } from '../../core/identity.ts';
 import { followedBy, nextStepOf } from '../../core/cluster-map/change-steps.ts';
 import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { hasNamesInUse, mapWithFreeNames } from '../../core/cluster-map/deleted-buckets.ts';
+import { electorateOf, mayVote } from '../../core/cluster-map/paxos/voters.ts';
 import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
+import type { NodeId } from '../../core/identity.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { AddressRecorder } from '../cluster-map/address-recorder.ts';
-import type { MemberReports } from '../member-reports.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
+import type { MemberReports } from '../member-reports.ts';
 
 export interface ChangeDriverDependencies {
   readonly env: Pick<Env, 'clock' | 'timers' | 'random'>;

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import { type NodeId, nodeId, partitionId } from '../../core/identity.ts';
 import type { ChangeStep } from '../../core/cluster-map/cluster-map.ts';
+import { type NodeId, nodeId, partitionId } from '../../core/identity.ts';
 import { ownerClass } from '../../core/layout/owner-class.ts';
 import { ChangePart, type ChangePartDependencies, type ExchangeEnd } from './change-part.ts';
 

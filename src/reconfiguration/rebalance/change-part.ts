@@ -11,8 +11,8 @@
  *   the key again, after the others have forgotten that it was deleted.
  */
 
-import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { ChangedPartition, ChangeStep } from '../../core/cluster-map/cluster-map.ts';
+import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { copiesMax } from '../../core/layout/owner-class.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';

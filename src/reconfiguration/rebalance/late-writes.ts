@@ -5,8 +5,8 @@
  */
 
 import { mapKeyOf } from '../../core/bytes.ts';
-import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 
 type Change = Pick<ClusterMap, 'number' | 'present' | 'change'>;

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { bucketOf, ComparableReplica } from '../../../test/support/services/comparable-replica.ts';
 import { until } from '../../../test/support/clusters/real-cluster.ts';
+import { bucketOf, ComparableReplica } from '../../../test/support/services/comparable-replica.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { Env } from '../../env/env.ts';

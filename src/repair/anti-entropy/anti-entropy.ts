@@ -9,8 +9,8 @@
 
 import type { NodeId } from '../../core/identity.ts';
 import type { StoreProcess } from '../../core/membership/store-process.ts';
-import type { ToldStore } from '../../core/repair/complete-history.ts';
 import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
+import type { ToldStore } from '../../core/repair/complete-history.ts';
 import type { Timer } from '../../env/env.ts';
 import type { ComparedScope, ComparedTrees } from './compared-trees.ts';
 import type { PeerPlace } from './exchange-peer.ts';

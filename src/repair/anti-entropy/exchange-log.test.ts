@@ -3,8 +3,8 @@ import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
 import { nextReplicaId, nodeId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import { ExchangeStore } from '../../storage/stores/exchange-store.ts';
 import { GroupCommit } from '../../storage/engines/group-commit.ts';
+import { ExchangeStore } from '../../storage/stores/exchange-store.ts';
 import { type ExchangeLog, openExchangeLog } from './exchange-log.ts';
 
 const graceMs = 1_600;

@@ -17,10 +17,10 @@ import type { HandshakeStore } from '../../core/membership/store-process.ts';
 import {
   collectableBefore,
   type EndedExchange,
+  matureExchange,
   noExchanges,
   type PeerExchanges,
   relyOn,
-  matureExchange,
   settledExchange,
   stillHolds,
   stillValid,
@@ -298,7 +298,8 @@ export class ExchangeLog {
     }
     // The store of an id that nobody uses any more is gone, with its hints. But some node may not have greeted yet.
     return (
-      !isReplica && this.#deps.others().some((node) => !otherReplicas.includes(node) && !this.#stores.has(node))
+      !isReplica &&
+      this.#deps.others().some((node) => !otherReplicas.includes(node) && !this.#stores.has(node))
     );
   }
 

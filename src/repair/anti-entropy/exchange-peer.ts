@@ -5,11 +5,11 @@
 
 import { nodeId, type PartitionId } from '../../core/identity.ts';
 import type { StoreProcess } from '../../core/membership/store-process.ts';
+import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import type { ToldStore } from '../../core/repair/complete-history.ts';
 import type { ListingPage } from '../../core/repair/listing-difference.ts';
 import type { TreeLevel } from '../../core/repair/merkle-tree.ts';
 import type { FencedStore } from '../../core/repair/store-fence.ts';
-import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import type { Env } from '../../env/env.ts';
 import { Origin, ReplicaError_Kind, type ToldPromise } from '../../gen/kindred/peer/v1/peer.ts';
 import {

@@ -4,9 +4,9 @@ import { nodeId } from '../../core/identity.ts';
 import type { HandshakeStore } from '../../core/membership/store-process.ts';
 import type { FencedStore } from '../../core/repair/store-fence.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import { ExchangeStore } from '../../storage/stores/exchange-store.ts';
 import { GroupCommit } from '../../storage/engines/group-commit.ts';
 import { openMemoryEngine } from '../../storage/engines/memory.ts';
+import { ExchangeStore } from '../../storage/stores/exchange-store.ts';
 import { type ExchangeLog, openExchangeLog } from './exchange-log.ts';
 
 const graceMs = 1_600;

@@ -7,6 +7,7 @@
 import { mapKeyOf } from '../../core/bytes.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { type Hash64, partitionOf, tokenOf } from '../../core/layout/token.ts';
+import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import {
   corruptDigest,
   elementHash,
@@ -15,7 +16,6 @@ import {
   type TreeLevel,
   treeHashes,
 } from '../../core/repair/merkle-tree.ts';
-import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import type { TreeStore } from '../../storage/stores/tree-store.ts';
 import type { ComparedScope, ComparedTrees } from './compared-trees.ts';

@@ -7,6 +7,7 @@
 import { mapKeyOf } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
+import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import {
   corruptDigest,
   elementHash,
@@ -14,7 +15,6 @@ import {
   PartitionTree,
   type TreeHash,
 } from '../../core/repair/merkle-tree.ts';
-import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
 
 /** The records as they are on the disk. `RecordStore` in production. */

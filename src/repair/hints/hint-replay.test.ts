@@ -1,7 +1,15 @@
 import { expect, test, vi } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
-import { a, b, keep, keyOf, openStore, valuesOf, written } from '../../../test/support/services/hinting-node.ts';
+import {
+  a,
+  b,
+  keep,
+  keyOf,
+  openStore,
+  valuesOf,
+  written,
+} from '../../../test/support/services/hinting-node.ts';
 import { emptyContext } from '../../core/causality/record.ts';
 import { nodeId } from '../../core/identity.ts';
 

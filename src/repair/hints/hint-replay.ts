@@ -15,8 +15,8 @@ import type { Env, Timer } from '../../env/env.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';
 import type { DroppedHint } from './hint-keeper.ts';
-import { RejectingTargets } from './rejecting-targets.ts';
 import { MisplacedHints } from './misplaced-hints.ts';
+import { RejectingTargets } from './rejecting-targets.ts';
 
 /** The part of a hint that its target gets. */
 export type HandedHint = Pick<Hint, 'recordKey' | 'record' | 'receiverMark'>;
@@ -287,7 +287,10 @@ export class HintReplay {
     // The hint has marks for its target only, so it should reach a home at the first attempt.
     if (isUnsent && replicas?.every((replica) => !isUp(replica)) === true) return 'unreachable';
     // For a hint that was sent before, the mark is that of another store.
-    const marked = replicas?.map((replica) => ({ home: replica, receiverMark: isUnsent ? markOf(replica) : 0 }));
+    const marked = replicas?.map((replica) => ({
+      home: replica,
+      receiverMark: isUnsent ? markOf(replica) : 0,
+    }));
     if (isUnsent) await this.#aboutToSend(target, hint);
     if (marked === undefined) {
       const { receiverMark } = hint.unsent ? (hints.get(target, recordKey) ?? { receiverMark: 0 }) : hint;

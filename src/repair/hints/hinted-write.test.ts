@@ -1,6 +1,14 @@
 import { expect, test } from 'vitest';
 import { brokenDisk } from '../../../test/support/fakes/controlled-engine.ts';
-import { a, b, keep, keyOf, openStore, valuesOf, written } from '../../../test/support/services/hinting-node.ts';
+import {
+  a,
+  b,
+  keep,
+  keyOf,
+  openStore,
+  valuesOf,
+  written,
+} from '../../../test/support/services/hinting-node.ts';
 import { allWrites } from '../../core/causality/clocks.ts';
 import { emptyContext, mergeRecords } from '../../core/causality/record.ts';
 

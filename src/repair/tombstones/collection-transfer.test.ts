@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { nodeId, type PartitionId, partitionId } from '../../core/identity.ts';
 import type { ChangeStep } from '../../core/cluster-map/cluster-map.ts';
+import { nodeId, type PartitionId, partitionId } from '../../core/identity.ts';
 import type { FencedStore } from '../../core/repair/store-fence.ts';
 import type { Collected } from '../../storage/stores/tombstone-store.ts';
 import { CollectionTransfer } from './collection-transfer.ts';

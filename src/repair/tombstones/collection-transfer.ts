@@ -4,8 +4,8 @@
  * `TombstonePolicy.outlives`), or a store that comes back in a state from before the deletion (see core/repair/store-fence.ts).
  */
 
-import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { ChangeStep } from '../../core/cluster-map/cluster-map.ts';
+import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { Placement } from '../../core/layout/placement.ts';
 import type { FencedStore } from '../../core/repair/store-fence.ts';
 import type { TombstoneStore } from '../../storage/stores/tombstone-store.ts';

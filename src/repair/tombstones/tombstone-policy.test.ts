@@ -23,7 +23,9 @@ const check = new TombstonePolicy(
     replicaId: self,
     buckets: new Map(),
     placementFor: () => ({ homes: () => [nodeId('a'), nodeId('b')] }) as unknown as Placement,
-    log: { isElsewhere: (id: number, replicas: readonly string[]) => id === stranger && replicas.join() === 'b' },
+    log: {
+      isElsewhere: (id: number, replicas: readonly string[]) => id === stranger && replicas.join() === 'b',
+    },
     isSettled: ({ epoch }: { readonly epoch: number }) => epoch < 3,
   } as unknown as TombstonePolicyDependencies,
   { partitions: 1, graceMs: 1_000 },

@@ -229,7 +229,9 @@ export class TombstonePolicy {
     const replicas = this.#otherReplicasOf(partition, bucket.replication);
     const { log, isSettled } = this.#deps;
     const isElsewhere = (coordinatingReplica: Actor): boolean =>
-      !this.#isOwn(coordinatingReplica.replica) && log.isElsewhere(coordinatingReplica.replica, replicas) && !isSettled(coordinatingReplica);
+      !this.#isOwn(coordinatingReplica.replica) &&
+      log.isElsewhere(coordinatingReplica.replica, replicas) &&
+      !isSettled(coordinatingReplica);
     return outlivesCollected(decodeRecord(record, crc32), diedMicros, bucket.conflictPolicy, isElsewhere);
   }
 

@@ -1,9 +1,9 @@
 /** Opens the engine of a data directory. */
 
 import { join } from 'node:path';
-import { openBtreeEngine } from './btree/btree.ts';
-import { EngineError, type EngineKind, type OpenEngine, type StorageEngine } from '../engine.ts';
 import { exists } from '../data-directory/exists.ts';
+import { EngineError, type EngineKind, type OpenEngine, type StorageEngine } from '../engine.ts';
+import { openBtreeEngine } from './btree/btree.ts';
 import { openLsmEngine } from './lsm/lsm.ts';
 import { openMemoryEngine } from './memory.ts';
 

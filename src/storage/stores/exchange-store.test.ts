@@ -3,9 +3,9 @@ import { expect, test } from 'vitest';
 import { nodeId } from '../../core/identity.ts';
 import type { PeerExchanges } from '../../core/repair/peer-exchanges.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import { ExchangeStore } from './exchange-store.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
+import { ExchangeStore } from './exchange-store.ts';
 
 const process = { replicaId: 7, generation: 1, openedAtMark: 50 };
 const maturing = { startedAtMs: 1, endedAtMs: 2, process, peerMark: 3, ownMark: 4, ownMarkAtMs: 5 };

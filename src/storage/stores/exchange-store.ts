@@ -14,9 +14,9 @@ import { equalBytes } from '../../core/bytes.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type {
   EndedExchange,
+  MaturingExchange,
   PeerExchanges,
   ReliedExchange,
-  MaturingExchange,
 } from '../../core/repair/peer-exchanges.ts';
 import { exchangesKeptMax } from '../../core/repair/peer-exchanges.ts';
 import type { Fence } from '../../core/repair/store-fence.ts';

@@ -7,10 +7,10 @@ import { type NodeId, nodeId, replicaId } from '../../core/identity.ts';
 import type { HintOutcome } from '../../core/repair/hint.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { StorageEngine } from '../engine.ts';
-import { type HintOrder, orderKeyOf } from './hint-format.ts';
-import { type HintKeeping, type HintStore, openHintStore } from './hint-store.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
 import { sealValue } from '../value-envelope.ts';
+import { type HintOrder, orderKeyOf } from './hint-format.ts';
+import { type HintKeeping, type HintStore, openHintStore } from './hint-store.ts';
 
 const n2 = nodeId('n2');
 const n3 = nodeId('n3');

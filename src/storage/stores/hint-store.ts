@@ -13,6 +13,8 @@ import type { HintOutcome } from '../../core/repair/hint.ts';
 import type { Env } from '../../env/env.ts';
 import type { StorageEngine } from '../engine.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
+import { removeRange } from '../remove-range.ts';
+import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import {
   allHints,
   allOrders,
@@ -27,8 +29,6 @@ import {
   type StoredHint,
   targetOf,
 } from './hint-format.ts';
-import { removeRange } from '../remove-range.ts';
-import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 
 export interface HintStoreDependencies {
   readonly engine: StorageEngine;

@@ -7,9 +7,9 @@ import { equalBytes } from '../../core/bytes.ts';
 import { type NodeId, storeOf } from '../../core/identity.ts';
 import type { LayoutDecision } from '../../core/layout/written-layout.ts';
 import type { EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
-import type { StoredEpochs } from './epoch-lease.ts';
 import { number64, readNumber64 } from '../number64.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
+import type { StoredEpochs } from './epoch-lease.ts';
 
 /**
  * The newest format of what members send each other that this release reads. `core/membership/storage-format.ts` decides when a cluster begins

@@ -5,11 +5,11 @@ import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { nextReplicaId, nodeId, partitionId, storeOf } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { EngineError, type StorageEngine } from '../engine.ts';
+import { openMemoryEngine } from '../engines/memory.ts';
+import { sealValue } from '../value-envelope.ts';
 import { IdentityError, type IdentityOptions, newestFormat, valueFilesFormat } from './identity-format.ts';
 import { type IdentityStore, openIdentityStore } from './identity-store.ts';
-import { openMemoryEngine } from '../engines/memory.ts';
 import { RecordStore } from './record-store.ts';
-import { sealValue } from '../value-envelope.ts';
 
 const env = systemEnv();
 const options: IdentityOptions = {

@@ -12,8 +12,10 @@ import { firstFormat } from '../../core/membership/storage-format.ts';
 import { RunningTime } from '../../core/running-time.ts';
 import type { Env } from '../../env/env.ts';
 import type { EngineError, EngineOperation, StorageEngine } from '../engine.ts';
-import { EpochLease, nextLease, type StoredEpochs } from './epoch-lease.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
+import { number64 } from '../number64.ts';
+import type { Crc32 } from '../value-envelope.ts';
+import { EpochLease, nextLease, type StoredEpochs } from './epoch-lease.ts';
 import {
   corruptIdentity,
   hasRecordsOrHints,
@@ -28,8 +30,6 @@ import {
   type StoredIdentity,
   valueFilesFormat,
 } from './identity-format.ts';
-import { number64 } from '../number64.ts';
-import type { Crc32 } from '../value-envelope.ts';
 
 /** The most changes of the layout that a refusal lists. The rest are counted. */
 const changesShownMax = 5;

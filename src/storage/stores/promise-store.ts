@@ -5,15 +5,15 @@
  * Engine key: 0x08, N of the buckets as one byte, the partition as two bytes big-endian. These bytes may not change.
  */
 
+import type { KeyPartition } from '../../core/cluster-map/voting-stores.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import { PartitionTable } from '../../core/layout/partition-table.ts';
-import type { KeyPartition } from '../../core/cluster-map/voting-stores.ts';
 import { noPromise, type PartitionPromise } from '../../core/linearizable/partition-promise.ts';
 import { decodePromise, encodePromise } from '../../core/linearizable/partition-promise-codec.ts';
 import type { StorageEngine } from '../engine.ts';
 import type { GroupCommit } from '../engines/group-commit.ts';
-import { linearizableFormat } from './identity-format.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
+import { linearizableFormat } from './identity-format.ts';
 
 export interface PromiseStoreDependencies {
   readonly engine: StorageEngine;

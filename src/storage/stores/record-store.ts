@@ -10,10 +10,10 @@ import type { PartitionId } from '../../core/identity.ts';
 import { recordKeysOf } from '../../core/layout/record-key.ts';
 import type { Env } from '../../env/env.ts';
 import type { EngineError, KeyRange, StorageEngine } from '../engine.ts';
-import { entryBlocks } from './entry-blocks.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { removeRange } from '../remove-range.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
+import { entryBlocks } from './entry-blocks.ts';
 
 /** The first byte of every engine key of a record. */
 const recordPrefix = 0x01;

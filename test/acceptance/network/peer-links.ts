@@ -352,7 +352,10 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
         { onRejected: (reason) => rejections.push(reason) },
         { rejectedRetryMs: 3_600_000 },
       );
-      await harness.until(() => rejections.length === 1, 'the refusal, after which it waits for half an hour');
+      await harness.until(
+        () => rejections.length === 1,
+        'the refusal, after which it waits for half an hour',
+      );
       expect(greeted).toEqual([]);
       isMember = true;
       peer.redial();

@@ -6,12 +6,12 @@
 
 import { Clients, serveClient } from './clients.ts';
 import type { ConsensusBug } from './consensus-bugs.ts';
-import { crash, corruptRecord } from './faults.ts';
+import { corruptRecord, crash } from './faults.ts';
 import { History } from './history.ts';
 import { nextLayout, wantOthers } from './layouts.ts';
 import { takeRound } from './leader.ts';
-import { serveCall } from './owner.ts';
 import { anyOwner, collect, handOver, mend, repair, repairAll, report } from './maintenance.ts';
+import { serveCall } from './owner.ts';
 import { endWait, receiveResponse } from './waits.ts';
 import { type Counts, type Node, type Trace, World } from './world.ts';
 

@@ -1,6 +1,5 @@
 /** What nodes do for the key when no client asks. */
 
-import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import {
   collectDeletion,
   handOverKey,
@@ -9,6 +8,7 @@ import {
   rewriteRecord,
 } from '../../../src/core/linearizable/key-maintenance.ts';
 import type { Leadership } from '../../../src/core/linearizable/leadership.ts';
+import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import { allOwners } from '../../../src/core/linearizable/owner-groups.ts';
 import type { Clients } from './clients.ts';
 import { lead } from './leader.ts';
@@ -77,7 +77,8 @@ export function anyOwner(world: World, node: Node): Node | undefined {
 /** A damaged owner tells a node of its damage. */
 export function report(world: World, { held }: Node): void {
   const { store: owner, damage: corruption } = held;
-  if (corruption > 0) world.send({ kind: 'damage', to: world.random.pick(world.nodes), owner, damage: corruption });
+  if (corruption > 0)
+    world.send({ kind: 'damage', to: world.random.pick(world.nodes), owner, damage: corruption });
 }
 
 export function mend(

@@ -1,8 +1,8 @@
 /** An owner of the key: it carries out what `acceptor.ts` decides, and answers when its disk has it. */
 
 import {
-  handleCall,
   type HeldRecord,
+  handleCall,
   type OwnerCall,
   type OwnerDecision,
 } from '../../../src/core/linearizable/acceptor.ts';
@@ -10,11 +10,11 @@ import { promiseRound, withRound } from '../../../src/core/linearizable/partitio
 import { roundOf } from '../../../src/core/linearizable/stamp.ts';
 import { receiveResponse } from './waits.ts';
 import {
-  type Response,
   type CallMessage,
   type Message,
   type OwnerState,
   type PromiseCall,
+  type Response,
   recordText,
   type World,
 } from './world.ts';

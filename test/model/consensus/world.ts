@@ -1,8 +1,8 @@
 /** The state of one run: nodes with their disks, the messages under way, and the layouts that there have been. */
 
-import type { OwnerResponse, OwnerCall } from '../../../src/core/linearizable/acceptor.ts';
-import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
+import type { OwnerCall, OwnerResponse } from '../../../src/core/linearizable/acceptor.ts';
 import type { Leadership, LedKey } from '../../../src/core/linearizable/leadership.ts';
+import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import type { OwnerGroups } from '../../../src/core/linearizable/owner-groups.ts';
 import {
   type Leader,

@@ -2,7 +2,7 @@
 
 import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
-import type { ClusterMap, VoterEntry, Owners } from './cluster-map.ts';
+import type { ClusterMap, Owners, VoterEntry } from './cluster-map.ts';
 import { crash } from './faults.ts';
 import { isUsable, type Node, type World } from './world.ts';
 
@@ -79,7 +79,11 @@ function planOwners(world: World, present: readonly Owners[]): readonly Owners[]
 }
 
 /** Mostly present deciders that own keys, because other nodes may leave. Now and then anybody, also with a new disk. */
-function nextVoters(world: World, { deciders: voters }: ClusterMap, owners: readonly Owners[]): readonly VoterEntry[] {
+function nextVoters(
+  world: World,
+  { deciders: voters }: ClusterMap,
+  owners: readonly Owners[],
+): readonly VoterEntry[] {
   const owning = new Set<NodeId>(owners.flat());
   const rank = ({ id, store }: Node): number => {
     if (world.random.percent(10)) return 3;

@@ -2,16 +2,16 @@
 
 import { assert } from '../../../src/core/assert.ts';
 import {
-  type ResponseGroup,
   countIn,
   lackingGroup,
+  type ResponseGroup,
   requirementOf,
 } from '../../../src/core/coordinator/consistency-level.ts';
 import { WriteCore } from '../../../src/core/coordinator/write-core.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
+import type { OwnerLevel } from './check.ts';
 import { type ClusterMap, isOwner, nextOwners, ownerSets } from './cluster-map.ts';
 import { type HeldRecord, isSameHeld, mergeHeld, nothingHeld } from './held-record.ts';
-import type { OwnerLevel } from './check.ts';
 import {
   type ClientRequest,
   keyCount,

@@ -4,12 +4,12 @@
  */
 
 import { leave } from './change.ts';
+import type { GrowingViolation } from './check.ts';
 import { ask, placeAnew, startRead, startWrite } from './clients.ts';
 import { collectDeletions } from './collection.ts';
 import { crashSome, loseDisk } from './faults.ts';
 import type { GrowingBug } from './growing-bugs.ts';
 import { mergeHeld, nothingHeld } from './held-record.ts';
-import type { GrowingViolation } from './check.ts';
 import { checkPossibleReads } from './possible-reads.ts';
 import { driveChange } from './register.ts';
 import { deliver, deliverHint, workOnRecords } from './replica.ts';

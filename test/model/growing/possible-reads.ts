@@ -5,8 +5,8 @@
 
 import { lackingGroup } from '../../../src/core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
-import { groupsFor } from './clients.ts';
 import type { OwnerLevel } from './check.ts';
+import { groupsFor } from './clients.ts';
 import { isUsable, keyCount, type World } from './world.ts';
 
 export function checkPossibleReads(world: World): void {

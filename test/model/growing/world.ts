@@ -4,10 +4,10 @@ import type { ResponseGroup } from '../../../src/core/coordinator/consistency-le
 import type { WriteCore } from '../../../src/core/coordinator/write-core.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
+import { Evaluator, type OwnerLevel, type ReadPromise } from './check.ts';
 import type { ClusterMap, Owners } from './cluster-map.ts';
 import type { GrowingBug } from './growing-bugs.ts';
 import { type HeldRecord, nothingHeld } from './held-record.ts';
-import { Evaluator, type OwnerLevel, type ReadPromise } from './check.ts';
 
 export const keyCount = 2;
 /** Of messages about maps. */
@@ -205,7 +205,14 @@ export class World {
       (): Owners => this.shuffled(ids).slice(0, this.random.pick([1, 3, 3, 3, 5])),
     );
     const voters = ids.slice(0, this.random.pick([1, 3, 3, 5])).map((node, store) => ({ node, store }));
-    this.firstMap = { number: 1, step: 'settled', owners, next: undefined, deciders: voters, settled: new Map() };
+    this.firstMap = {
+      number: 1,
+      step: 'settled',
+      owners,
+      next: undefined,
+      deciders: voters,
+      settled: new Map(),
+    };
     this.newestMap = this.firstMap;
     this.nodes = ids.map((id, store) => newNode(id, store, this.firstMap));
     for (const node of this.nodes) this.#byId.set(node.id, node);

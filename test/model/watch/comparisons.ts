@@ -2,7 +2,7 @@
 
 import type { ChangeLog } from '../../../src/core/watch/change-log.ts';
 import type { LogPlace } from '../../../src/core/watch/resume-point.ts';
-import { type Replica, keyCount, type World } from './world.ts';
+import { keyCount, type Replica, type World } from './world.ts';
 
 interface Exchange {
   readonly own: Replica;

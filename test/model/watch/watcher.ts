@@ -11,7 +11,7 @@ import type { FollowedPlace, LogPlace, ResumePoint } from '../../../src/core/wat
 import { type FollowedPlan, FollowedPlans } from '../../../src/watch/followed-plan.ts';
 import { type FollowedShare, FollowedShares } from '../../../src/watch/followed-share.ts';
 import type { Exchanges } from './comparisons.ts';
-import { bucket, type Replica, keyCount, lacks, type World } from './world.ts';
+import { bucket, keyCount, lacks, type Replica, type World } from './world.ts';
 
 interface Followed extends FollowedPlace {
   log: number;

@@ -37,7 +37,11 @@ export const brokenHistory: readonly BrokenVersion[] = [
     repeats: 'revisions that go back after an etcd snapshot restore',
     profile: 'restores',
     patches: [
-      { file: 'src/api/transfer/import-records.ts', was: 'await this.#deps.revisions.pass(', becomes: 'void (' },
+      {
+        file: 'src/api/transfer/import-records.ts',
+        was: 'await this.#deps.revisions.pass(',
+        becomes: 'void (',
+      },
     ],
   },
   {

@@ -135,7 +135,9 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'lost-disk-votes',
     bug: 'a node with an empty disk votes at once, as if it had promised and acknowledged nothing',
     repeats: 'members of a consensus group that come back with an empty directory',
-    patches: [{ file: voters, was: 'if (known.next === store && isInSync(store))', becomes: 'if (isUsable)' }],
+    patches: [
+      { file: voters, was: 'if (known.next === store && isInSync(store))', becomes: 'if (isUsable)' },
+    ],
   },
   {
     name: 'applied-requests-forgotten',

@@ -28,14 +28,26 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     bug: 'while both sets of owners decide, reads and writes ask the present one only',
     repeats,
     profile: 'churn',
-    patches: [{ file: map, was: 'groups: [present, other], coordinatingReplicas', becomes: 'groups: [present], coordinatingReplicas' }],
+    patches: [
+      {
+        file: map,
+        was: 'groups: [present, other], coordinatingReplicas',
+        becomes: 'groups: [present], coordinatingReplicas',
+      },
+    ],
   },
   {
     name: 'both-asks-next-only',
     bug: 'while both sets of owners decide, reads and writes ask the next one only',
     repeats,
     profile: 'churn',
-    patches: [{ file: map, was: 'groups: [present, other], coordinatingReplicas', becomes: 'groups: [other], coordinatingReplicas' }],
+    patches: [
+      {
+        file: map,
+        was: 'groups: [present, other], coordinatingReplicas',
+        becomes: 'groups: [other], coordinatingReplicas',
+      },
+    ],
   },
   {
     name: 'change-waits-for-nobody',

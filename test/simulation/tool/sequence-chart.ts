@@ -314,7 +314,8 @@ ${body}
   #marks(): string {
     return this.#entries
       .filter(
-        ({ kind, direction, at }) => direction === undefined && kind !== 'client' && this.#workers.includes(at),
+        ({ kind, direction, at }) =>
+          direction === undefined && kind !== 'client' && this.#workers.includes(at),
       )
       .map(({ kind, at, atMicros, sinceMicros, text, peer }) => {
         const [x, y] = [this.#x(at), this.#y(atMicros / 1000)];

@@ -22,7 +22,7 @@ import type { VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeHint } from '../../../src/storage/stores/hint-format.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import { attemptText } from '../../checkers/attempt-text.ts';
-import { responsesOf, copiesLeft, copiesOf, lossesOfReplicas } from '../../checkers/copies-left.ts';
+import { copiesLeft, copiesOf, lossesOfReplicas, responsesOf } from '../../checkers/copies-left.ts';
 import type { MemoryLoss, Violation, WriteAttempt } from '../../checkers/history.ts';
 import { allWrites } from '../../checkers/history.ts';
 import type { DoneWrite } from '../../checkers/known-versions.ts';
@@ -102,7 +102,9 @@ export class AcknowledgementObserver {
       );
     }
     if (hinted === 0 || this.#lostItsDisk(coordinator, write.invokedMs)) return;
-    const reached = owners.filter((replica) => durable.includes(replica) || this.#isHinted(replica, place, write));
+    const reached = owners.filter(
+      (replica) => durable.includes(replica) || this.#isHinted(replica, place, write),
+    );
     const excused = lostFsynced + this.#fallbacksLost(place, write.invokedMs);
     if (reached.length < hinted - excused) {
       this.#violate(
@@ -200,8 +202,14 @@ export class AcknowledgementObserver {
     }
   }
 
-  #lossesOf({ bucket, key }: DoneWrite, { homes: replicas, formerReplicas }: KeyPlace): readonly MemoryLoss[] {
-    return lossesOfReplicas({ bucket, key, homes: replicas, formerReplicas }, { memoryLosses: this.#deps.memoryLosses });
+  #lossesOf(
+    { bucket, key }: DoneWrite,
+    { homes: replicas, formerReplicas }: KeyPlace,
+  ): readonly MemoryLoss[] {
+    return lossesOfReplicas(
+      { bucket, key, homes: replicas, formerReplicas },
+      { memoryLosses: this.#deps.memoryLosses },
+    );
   }
 
   /** Nodes that are no homes, and lost the hints that they kept for others. */

@@ -4,7 +4,6 @@
  */
 
 import type { StatusObject } from '@grpc/grpc-js';
-import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
 import {
   AbortChangeRequest,
   AbortChangeResponse,
@@ -58,6 +57,7 @@ import {
   StartDeleteResponse,
 } from '../../../src/gen/kindred/v1/operation.ts';
 import { WatchRequest, WatchResponse } from '../../../src/gen/kindred/v1/watch.ts';
+import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { CallOptions, CallResult, ClientTransport } from '../../workload/client-transport.ts';
 import type { Sleep } from '../../workload/watcher.ts';

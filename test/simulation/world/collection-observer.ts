@@ -202,7 +202,9 @@ export class CollectionObserver {
 
   /** Whether a home holds a record that is not as good as nothing: one that lives, or has not been dead for the grace. */
   #couldRepair(replica: string, engineKey: Uint8Array): boolean {
-    const versions = allOf(replicaState(replica, engineKey, this.#deps.disks.get(replica)?.entryNow(engineKey)));
+    const versions = allOf(
+      replicaState(replica, engineKey, this.#deps.disks.get(replica)?.entryNow(engineKey)),
+    );
     if (versions.length === 0) return false;
     const since = deadSinceMicros(versions);
     if (since === undefined) return true;

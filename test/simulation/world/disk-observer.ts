@@ -7,7 +7,10 @@ import { hasClosed } from '../../../src/core/causality/closed-epochs.ts';
 import type { Version, VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
-import { decodeLinearizableRecord, isLinearizableRecord } from '../../../src/core/linearizable/linearizable-record-codec.ts';
+import {
+  decodeLinearizableRecord,
+  isLinearizableRecord,
+} from '../../../src/core/linearizable/linearizable-record-codec.ts';
 import { shownRecord } from '../../../src/core/linearizable/shown-record.ts';
 import { Value } from '../../../src/gen/kindred/v1/types.ts';
 import { readNumber64 } from '../../../src/storage/number64.ts';
@@ -196,7 +199,9 @@ export function replicaState(
 /** The record in the bytes. `undefined`: nothing that a node could have meant to store. */
 export function openedRecord(bytes: Uint8Array): VersionedRecord | undefined {
   try {
-    return isLinearizableRecord(bytes) ? shownRecord(decodeLinearizableRecord(bytes, crc32)) : decodeRecord(bytes, crc32);
+    return isLinearizableRecord(bytes)
+      ? shownRecord(decodeLinearizableRecord(bytes, crc32))
+      : decodeRecord(bytes, crc32);
   } catch (error) {
     if (error instanceof MalformedError) return undefined;
     throw error;

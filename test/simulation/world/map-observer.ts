@@ -7,7 +7,6 @@
  */
 
 import { crc32 } from 'node:zlib';
-import { nodeId } from '../../../src/core/identity.ts';
 import {
   type Arrangement,
   type ClusterMap,
@@ -16,6 +15,7 @@ import {
   type MapMember,
   membersOf,
 } from '../../../src/core/cluster-map/cluster-map.ts';
+import { nodeId } from '../../../src/core/identity.ts';
 import { Placement } from '../../../src/core/layout/placement.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';

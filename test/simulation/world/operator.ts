@@ -85,18 +85,24 @@ export class Operator {
       case 'abort': {
         const response = await connection.abortChange({ lost: [] }, { timeoutMs });
         return (
-          !this.#hasFailed(name, response) || response.kind !== 'failed' || response.code === failedPrecondition
+          !this.#hasFailed(name, response) ||
+          response.kind !== 'failed' ||
+          response.code === failedPrecondition
         );
       }
       case 'create-bucket': {
         const settings = {};
         const response = await connection.createBucket({ name: act.name, settings }, { timeoutMs });
-        return !this.#hasFailed(name, response) || (response.kind === 'failed' && response.code === alreadyExists);
+        return (
+          !this.#hasFailed(name, response) || (response.kind === 'failed' && response.code === alreadyExists)
+        );
       }
       case 'copies': {
         const settings = { replication: String(act.copies) };
         const response = await connection.updateBucket({ name: act.bucket, settings }, { timeoutMs });
-        return !this.#hasFailed(name, response) && response.kind === 'answered' && !response.response.isCopied;
+        return (
+          !this.#hasFailed(name, response) && response.kind === 'answered' && !response.response.isCopied
+        );
       }
       default: {
         if (act.kind === 'add') this.#deps.turnOn(act.node);

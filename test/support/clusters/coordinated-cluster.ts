@@ -8,12 +8,16 @@ import type { ReadOperation, WriteOperation } from '../../../src/coordinator/ope
 import type { PlacingLayout } from '../../../src/coordinator/replica-client.ts';
 import { contextOf, type VersionedRecord } from '../../../src/core/causality/record.ts';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
+import { type ChangeStep, partitionOwners } from '../../../src/core/cluster-map/cluster-map.ts';
 import type { ConsistencyLevel } from '../../../src/core/coordinator/consistency-level.ts';
 import { type Failure, OperationError } from '../../../src/core/coordinator/failure.ts';
-import type { CoordinatedWrite, Queued, WrittenVersion } from '../../../src/core/coordinator/write-outcome.ts';
+import type {
+  CoordinatedWrite,
+  Queued,
+  WrittenVersion,
+} from '../../../src/core/coordinator/write-outcome.ts';
 import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
-import { type ChangeStep, partitionOwners } from '../../../src/core/cluster-map/cluster-map.ts';
 import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 import { FakeReplica } from '../fakes/fake-replica.ts';

@@ -14,7 +14,10 @@ import {
   DiagnosticServiceDefinition,
 } from '../../../src/gen/kindred/v1/diagnostic.ts';
 import { type KeyValueServiceClient, KeyValueServiceDefinition } from '../../../src/gen/kindred/v1/kv.ts';
-import { type TopologyServiceClient, TopologyServiceDefinition } from '../../../src/gen/kindred/v1/topology.ts';
+import {
+  type TopologyServiceClient,
+  TopologyServiceDefinition,
+} from '../../../src/gen/kindred/v1/topology.ts';
 import { freePorts } from '../../../tools/free-ports.ts';
 
 const main = fileURLToPath(new URL('../../../src/main.ts', import.meta.url));

@@ -5,21 +5,21 @@
  */
 
 import {
-  chooseVoters,
-  type Electorate,
-  electorateOf,
-  survivorsOf,
-} from '../../../src/core/cluster-map/paxos/voters.ts';
-import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
-import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
-import {
   type ClusterMap,
   decodeMap,
   encodeMap,
   type LayoutChange,
   type MapMember,
 } from '../../../src/core/cluster-map/cluster-map.ts';
+import {
+  chooseVoters,
+  type Electorate,
+  electorateOf,
+  survivorsOf,
+} from '../../../src/core/cluster-map/paxos/voters.ts';
 import { recoveredMap, recoveredNumber } from '../../../src/core/cluster-map/recovered-map.ts';
+import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
+import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
 import type { MapVote, VoteOnMap } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { MapKeeper } from '../../../src/reconfiguration/cluster-map/map-keeper.ts';
 import { proposeMap } from '../../../src/reconfiguration/cluster-map/map-proposal.ts';
@@ -358,8 +358,7 @@ export class VotingCluster {
           this.violation ??= `${node} has heard of two maps with one number`;
         });
       };
-      if (this.#isQuiet || !this.#random.percent(10))
-        this.#events.push({ process: undefined, run: query });
+      if (this.#isQuiet || !this.#random.percent(10)) this.#events.push({ process: undefined, run: query });
       this.#waits.push({
         process: caller,
         run: () => resolve({ kind: 'none', problem: 'did not answer' }),

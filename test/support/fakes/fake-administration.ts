@@ -5,12 +5,8 @@
 
 import { clusterService } from '../../../src/api/admin/cluster-service.ts';
 import { type TopologyDependencies, topologyService } from '../../../src/api/admin/topology-service.ts';
-import { Admission } from '../../../src/grpc-server/admission.ts';
-import { startServer } from '../../../src/grpc-server/server.ts';
 import { parseConfig } from '../../../src/config/parse-config.ts';
 import { mapWithAccess } from '../../../src/core/access/map-with-access.ts';
-import { type NodeId, nodeId } from '../../../src/core/identity.ts';
-import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import {
   addBucket,
   type BucketChange,
@@ -19,13 +15,22 @@ import {
   deleteBucket,
 } from '../../../src/core/cluster-map/change-bucket.ts';
 import { planChange } from '../../../src/core/cluster-map/change-plan.ts';
-import type { Arrangement, ClusterMap, LayoutChange, MapMember } from '../../../src/core/cluster-map/cluster-map.ts';
+import type {
+  Arrangement,
+  ClusterMap,
+  LayoutChange,
+  MapMember,
+} from '../../../src/core/cluster-map/cluster-map.ts';
 import { copiesLeft } from '../../../src/core/cluster-map/copies-left.ts';
 import { recoveredMap } from '../../../src/core/cluster-map/recovered-map.ts';
+import { type NodeId, nodeId } from '../../../src/core/identity.ts';
+import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { descriptors } from '../../../src/gen/descriptors.ts';
 import type { ChangeProgress } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import { Admission } from '../../../src/grpc-server/admission.ts';
+import { startServer } from '../../../src/grpc-server/server.ts';
 import { ClusterLayout } from '../../../src/layout/cluster-layout.ts';
 import type {
   Administration,

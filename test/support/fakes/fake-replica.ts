@@ -7,8 +7,8 @@ import {
   type ForwardResponse,
   type KeepResponse,
   type MergeResponse,
-  type ReplicaReadResponse,
   type ReplicaClient,
+  type ReplicaReadResponse,
 } from '../../../src/coordinator/replica-client.ts';
 import { mergeRecords, type VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../../../src/core/causality/record-codec.ts';
@@ -40,7 +40,12 @@ export class FakeReplica implements ReplicaClient {
     this.#env = env;
   }
 
-  read(_key: Uint8Array, digestOnly: boolean, timeoutMs: number, done: (response: ReplicaReadResponse) => void): void {
+  read(
+    _key: Uint8Array,
+    digestOnly: boolean,
+    timeoutMs: number,
+    done: (response: ReplicaReadResponse) => void,
+  ): void {
     this.calls.push(digestOnly ? 'digest' : 'read');
     const bytes = this.record === undefined ? undefined : encodeRecord(this.record, crc32);
     const response: ReplicaReadResponse = digestOnly

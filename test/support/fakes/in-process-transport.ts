@@ -4,9 +4,6 @@
  */
 
 import { keyValueService } from '../../../src/api/key-value/key-value-service.ts';
-import { Admission } from '../../../src/grpc-server/admission.ts';
-import type { DuplexCall, DuplexListener, StreamingCall } from '../../../src/grpc-server/service.ts';
-import { StatusError } from '../../../src/grpc-server/status.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import type { Env } from '../../../src/env/env.ts';
 import {
@@ -31,13 +28,16 @@ import {
   type UpdateRequest,
   type UpdateResponse,
 } from '../../../src/gen/kindred/v1/kv.ts';
+import { Admission } from '../../../src/grpc-server/admission.ts';
+import type { DuplexCall, DuplexListener, StreamingCall } from '../../../src/grpc-server/service.ts';
+import { StatusError } from '../../../src/grpc-server/status.ts';
 import { Metrics } from '../../../src/observe/metrics.ts';
 import type { CallOptions, CallResult, ClientTransport } from '../../workload/client-transport.ts';
 import { contextTokens } from '../context-tokens.ts';
+import { requestLimits } from '../grpc/request-limits.ts';
 import { MemoryCoordination } from '../services/memory-coordination.ts';
 import { memoryScans } from '../services/memory-scans.ts';
 import { noKeyOperations } from './no-key-operations.ts';
-import { requestLimits } from '../grpc/request-limits.ts';
 import type { SeededRandom } from './seeded-random.ts';
 
 export interface InProcessStoreOptions {

@@ -40,7 +40,11 @@ import {
   MergedValue,
   Version,
 } from '../../../src/gen/kindred/v1/types.ts';
-import { type WatchRequest, WatchResponse, WatchServiceDefinition } from '../../../src/gen/kindred/v1/watch.ts';
+import {
+  type WatchRequest,
+  WatchResponse,
+  WatchServiceDefinition,
+} from '../../../src/gen/kindred/v1/watch.ts';
 
 export const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 /** The context of every answer, and how the command line writes it. */

@@ -31,7 +31,10 @@ const told: FollowedChanges = {
 };
 
 /** `n1` is the node that the client watches through. */
-export function scriptedReplicas(env: FakeEnv, { homes: replicas, response }: ReplicasScript): WatchDependencies {
+export function scriptedReplicas(
+  env: FakeEnv,
+  { homes: replicas, response }: ReplicasScript,
+): WatchDependencies {
   const placement = {
     homes: (partition: number): readonly NodeId[] => (replicas[partition] ?? []).map(nodeId),
     ownedPartitions: (node: NodeId) =>

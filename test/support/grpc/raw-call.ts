@@ -1,9 +1,9 @@
 /** One call of gRPC in HTTP/2 as a test writes it. */
 
 import { connect as connectHttp2, type Settings as Http2Settings } from 'node:http2';
-import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
 import { GetRequest } from '../../../src/gen/kindred/v1/kv.ts';
 import type { ErrorDetail } from '../../../src/gen/kindred/v1/types.ts';
+import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
 
 export interface RawResponse {
   readonly httpStatus: number | undefined;

@@ -24,7 +24,7 @@ import {
   type ReplyBody,
   replicaError,
 } from '../../../src/peer-link/peer-calls.ts';
-import type { PeerResponse, PeerCallHandler, PeerCallHandlers } from '../../../src/peer-link/served-calls.ts';
+import type { PeerCallHandler, PeerCallHandlers, PeerResponse } from '../../../src/peer-link/served-calls.ts';
 import { exchangeCalls } from '../../../src/repair/anti-entropy/exchange-calls.ts';
 import type { CollectionHistory, ExchangeLink } from '../../../src/repair/anti-entropy/exchange-peer.ts';
 import type { ExchangeRunDependencies } from '../../../src/repair/anti-entropy/exchange-run.ts';

@@ -36,7 +36,12 @@ export interface HeartbeatWorld {
   readonly samples: HeartbeatSample[];
   readonly events: string[];
   ask(port: number, change?: Partial<HeartbeatDependencies>): Heartbeat;
-  response(port: number, aheadMicros?: number, hello?: Hello, witness?: StoreWitness): Promise<HeartbeatServer>;
+  response(
+    port: number,
+    aheadMicros?: number,
+    hello?: Hello,
+    witness?: StoreWitness,
+  ): Promise<HeartbeatServer>;
 }
 
 export function heartbeatWorld(latencyMs = 3): HeartbeatWorld {

@@ -3,20 +3,23 @@
 import { crc32 } from 'node:zlib';
 import { expect } from 'vitest';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
+import { repairRecord } from '../../../src/core/linearizable/key-maintenance.ts';
 import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import { decodeLinearizableRecord } from '../../../src/core/linearizable/linearizable-record-codec.ts';
-import { repairRecord } from '../../../src/core/linearizable/key-maintenance.ts';
 import { noPromise, type PartitionPromise } from '../../../src/core/linearizable/partition-promise.ts';
 import { Deadlines } from '../../../src/env/deadlines.ts';
-import { KeyCoordinator, type KeyCoordinatorDependencies } from '../../../src/linearizable/key-coordinator.ts';
+import {
+  KeyCoordinator,
+  type KeyCoordinatorDependencies,
+} from '../../../src/linearizable/key-coordinator.ts';
 import type { KeyOperation } from '../../../src/linearizable/key-operation.ts';
 import { Leaders } from '../../../src/linearizable/leaders.ts';
-import type { AskedResponse, AskedOwner, OwnerClient } from '../../../src/linearizable/owner-client.ts';
+import type { AskedOwner, AskedResponse, OwnerClient } from '../../../src/linearizable/owner-client.ts';
 import type { OwnersQuery, OwnersQueryParts } from '../../../src/linearizable/owners-query.ts';
 import type { LeadEnd } from '../../../src/linearizable/partition-lead.ts';
 import { VotingOwners } from '../../../src/linearizable/voting-owners.ts';
-import { testBucket } from '../grpc/client-port.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
+import { testBucket } from '../grpc/client-port.ts';
 
 /** `undefined`: the owner says nothing. */
 type Response = (query: AskedOwner['query']) => AskedResponse | undefined;

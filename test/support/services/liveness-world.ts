@@ -1,12 +1,12 @@
 /** A failure detector over peers that answer as a test says, and a board of verdicts that the test writes on. */
 
 import type { HeardVerdict, Verdict } from '../../../src/core/membership/verdict.ts';
+import type { VerdictBoard } from '../../../src/membership/gossip/verdict-board.ts';
 import {
   AccrualLiveness,
   type AccrualLivenessOptions,
   type LivenessChange,
 } from '../../../src/membership/liveness/liveness.ts';
-import type { VerdictBoard } from '../../../src/membership/gossip/verdict-board.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 
 export const sample = { roundTripMs: 2, clockOffsetMicros: 100, regular: true };

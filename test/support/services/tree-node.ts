@@ -8,8 +8,13 @@ import type { Layout } from '../../../src/core/layout/layout.ts';
 import { Placement } from '../../../src/core/layout/placement.ts';
 import { recordKeyOf, splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf } from '../../../src/core/layout/token.ts';
-import { corruptDigest, elementHash, leafOf, leavesPerPartition } from '../../../src/core/repair/merkle-tree.ts';
 import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
+import {
+  corruptDigest,
+  elementHash,
+  leafOf,
+  leavesPerPartition,
+} from '../../../src/core/repair/merkle-tree.ts';
 import type { Env } from '../../../src/env/env.ts';
 import { nameOf } from '../../../src/env/key-name.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';

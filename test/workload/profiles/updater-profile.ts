@@ -89,7 +89,8 @@ async function fleetingTurn(calls: ClientCalls, known: KnownKey): Promise<void> 
     const changes = addition(calls.nextValue());
     const request = { key, changes, context: new Uint8Array(0), ttl, options: undefined };
     const result = await calls.update(request, through, options.timeoutMs);
-    if (result.kind === 'answered') known.learnWrite(calls.recorder.open(known.name, result.response.context));
+    if (result.kind === 'answered')
+      known.learnWrite(calls.recorder.open(known.name, result.response.context));
   } else if (kind < 85) {
     const causality = context === undefined ? undefined : ({ $case: 'context', value: context } as const);
     await through.delete({ key, causality, options: undefined }, options);

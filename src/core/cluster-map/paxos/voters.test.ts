@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { nodeId } from '../../identity.ts';
-import type { VoterEntry, MapMember } from '../cluster-map.ts';
+import type { MapMember, VoterEntry } from '../cluster-map.ts';
 import { ballotAbove } from './ballot.ts';
 import { chooseVoters, electorateOf, mayVote } from './voters.ts';
 

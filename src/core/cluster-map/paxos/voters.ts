@@ -8,7 +8,7 @@
 
 import { quorumOf } from '../../coordinator/consistency-level.ts';
 import type { NodeId } from '../../identity.ts';
-import { type ClusterMap, type VoterEntry, type MapMember, membersOf } from '../cluster-map.ts';
+import { type ClusterMap, type MapMember, membersOf, type VoterEntry } from '../cluster-map.ts';
 
 export interface Voter {
   readonly node: NodeId;

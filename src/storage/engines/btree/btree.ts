@@ -12,7 +12,6 @@ import { mkdir, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { open, type RootDatabase } from 'lmdb';
 import { assert } from '../../../core/assert.ts';
-import { checkBtreeFile } from './btree-check.ts';
 import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
 import { readDirectoryMark } from '../../data-directory/directory-marker.ts';
 import { directorySizeBytes } from '../../data-directory/directory-size.ts';
@@ -25,6 +24,7 @@ import type {
   StorageEngine,
 } from '../../engine.ts';
 import { engineError, FailStop } from '../engine-failure.ts';
+import { checkBtreeFile } from './btree-check.ts';
 
 /** This is address space, neither memory nor disk. The file grows as needed, and a fixed map never moves while it is read. */
 const mapBytes = 2 ** 40;

@@ -7,10 +7,12 @@ import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { compareBytes } from '../../../core/bytes.ts';
-import { DeferredDeletion } from '../../deferred-deletion.ts';
 import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
 import { readDirectoryMark } from '../../data-directory/directory-marker.ts';
 import { directorySizeBytes } from '../../data-directory/directory-size.ts';
+import { exists } from '../../data-directory/exists.ts';
+import { makeDirectory } from '../../data-directory/make-directory.ts';
+import { DeferredDeletion } from '../../deferred-deletion.ts';
 import type {
   DirectoryMark,
   EngineOperation,
@@ -19,11 +21,9 @@ import type {
   KeyRange,
   StorageEngine,
 } from '../../engine.ts';
-import { engineError, FailStop } from '../engine-failure.ts';
-import { exists } from '../../data-directory/exists.ts';
-import { checkLsmFiles } from './lsm-check.ts';
-import { makeDirectory } from '../../data-directory/make-directory.ts';
 import { type LargeValueOptions, withLargeValues } from '../../value-files/large-value-engine.ts';
+import { engineError, FailStop } from '../engine-failure.ts';
+import { checkLsmFiles } from './lsm-check.ts';
 
 /**
  * A larger log means fewer and larger tables, but also a longer replay at the start (16 MiB: about 100 ms). Writing a table

@@ -1,7 +1,8 @@
 /** Exponential backoff with full jitter, so that the nodes of a cluster do not all retry a lost node at the same moments. */
 
 import { assert } from '../core/assert.ts';
-import type { Random } from '../env/env.ts';
+import { sleep } from './async.ts';
+import type { Random, Timers } from './env.ts';
 
 /** How long to wait before the next attempt. */
 export class Backoff {
@@ -26,6 +27,11 @@ export class Backoff {
     const delayMs = this.#random.fraction() * this.#ceilingMs;
     this.#ceilingMs = Math.min(this.#msMax, this.#ceilingMs * 2);
     return delayMs;
+  }
+
+  /** Waits for the next delay, or until `signal` is aborted. */
+  wait(timers: Pick<Timers, 'after'>, signal?: AbortSignal): Promise<void> {
+    return sleep(timers, this.next(), signal);
   }
 
   /** Starts over: the last attempt worked. */

@@ -1,0 +1,71 @@
+/**
+ * Promise-based waiting on top of `Env`. Packages that use real timers can't run in the simulator.
+ *
+ * Aborting a signal ends a wait early, but never rejects it. Callers check `signal.aborted` afterward, because stopping is not an error.
+ */
+
+import type { Timers } from './env.ts';
+
+/** Resolves after `delayMs`, or as soon as `signal` is aborted. */
+export function sleep(timers: Pick<Timers, 'after'>, delayMs: number, signal?: AbortSignal): Promise<void> {
+  if (signal?.aborted) return Promise.resolve();
+  return new Promise((resolve) => {
+    const wake = (): void => {
+      timer.cancel();
+      signal?.removeEventListener('abort', wake);
+      resolve();
+    };
+    const timer = timers.after(delayMs, wake);
+    signal?.addEventListener('abort', wake);
+  });
+}
+
+/** Resolves after the event loop has run everything that is ready now. Long loops call it so that they don't delay requests. */
+export function yieldToEventLoop(timers: Pick<Timers, 'endOfTick'>): Promise<void> {
+  return new Promise((resolve) => timers.endOfTick(resolve));
+}
+
+/** Limits how many tasks run at once. Waiting tasks start in the order of their arrival. */
+export class Semaphore {
+  readonly #waiting: (() => void)[] = [];
+  #free: number;
+
+  constructor(permits: number) {
+    this.#free = permits;
+  }
+
+  async run<Result>(task: () => Promise<Result>): Promise<Result> {
+    if (this.#free === 0) await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    else this.#free--;
+    try {
+      return await task();
+    } finally {
+      const next = this.#waiting.shift();
+      if (next === undefined) this.#free++;
+      else next();
+    }
+  }
+}
+
+/**
+ * Calls `task` for each item, with at most `concurrency` calls in flight. No further call starts after one fails or `signal` is
+ * aborted. Settles only when all calls have finished, and rejects with the first error.
+ */
+export async function forEachConcurrently<Item>(
+  items: Iterable<Item>,
+  concurrency: number,
+  task: (item: Item) => Promise<unknown>,
+  signal?: AbortSignal,
+): Promise<void> {
+  const iterator = items[Symbol.iterator]();
+  const errors: unknown[] = [];
+  const work = async (): Promise<void> => {
+    while (errors.length === 0 && !signal?.aborted) {
+      const next = iterator.next();
+      if (next.done) return;
+      await task(next.value);
+    }
+  };
+  await Promise.all(Array.from({ length: concurrency }, () => work().catch((error) => errors.push(error))));
+  if (errors.length > 0) throw errors[0];
+}

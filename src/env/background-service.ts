@@ -1,0 +1,87 @@
+/** The lifecycle that all background work of a node shares. */
+
+import type { Timer, Timers } from './env.ts';
+
+/** Work that runs between a node's start and its shutdown, without a client waiting for it. */
+export interface BackgroundService {
+  start?(): void;
+  /** Starts no more work, and resolves when the work in flight has finished. It's safe to call before `start`, and more than once. */
+  stop(): Promise<void> | void;
+}
+
+/**
+ * The state behind one service: its stop signal, its tasks in flight and its timers.
+ * A service that runs all of its work through this class only has to call `stop`.
+ */
+export class TaskGroup {
+  readonly #controller = new AbortController();
+  readonly #running = new Set<Promise<unknown>>();
+  readonly #timers: Pick<Timers, 'after' | 'every'>;
+  readonly #pending = new Set<Timer>();
+  readonly #onError: (error: unknown) => void;
+
+  /** `onError` receives the error of every task that fails. */
+  constructor(timers: Pick<Timers, 'after' | 'every'>, onError: (error: unknown) => void) {
+    this.#timers = timers;
+    this.#onError = onError;
+  }
+
+  /** Aborted when `stop` is called. */
+  get signal(): AbortSignal {
+    return this.#controller.signal;
+  }
+
+  /** Runs `task` now, unless the group has stopped. Resolves when the task has finished, and never rejects. */
+  async run(task: Task): Promise<void> {
+    if (this.signal.aborted) return;
+    const running = (async () => task(this.signal))().catch(this.#onError);
+    this.#running.add(running);
+    await running;
+    this.#running.delete(running);
+  }
+
+  /** Runs `task` once after `delayMs`. */
+  after(delayMs: number, task: Task): Timer {
+    const timer = this.#track(
+      this.#timers.after(delayMs, () => {
+        timer.cancel();
+        void this.run(task);
+      }),
+    );
+    return timer;
+  }
+
+  /** Runs `task` every `intervalMs`. Skips a run while the previous one is still in progress. */
+  every(intervalMs: number, task: Task): Timer {
+    let isRunning = false;
+    return this.#track(
+      this.#timers.every(intervalMs, async () => {
+        if (isRunning) return;
+        isRunning = true;
+        await this.run(task);
+        isRunning = false;
+      }),
+    );
+  }
+
+  /** Aborts the signal, cancels the timers, and resolves when all tasks have finished. */
+  async stop(): Promise<void> {
+    this.#controller.abort();
+    for (const timer of this.#pending) timer.cancel();
+    await Promise.all(this.#running);
+  }
+
+  #track(timer: Timer): Timer {
+    const tracked = {
+      cancel: (): void => {
+        this.#pending.delete(tracked);
+        timer.cancel();
+      },
+    };
+    if (this.signal.aborted) timer.cancel();
+    else this.#pending.add(tracked);
+    return tracked;
+  }
+}
+
+type Task = (signal: AbortSignal) => unknown;

@@ -1,0 +1,25 @@
+import { TokenBucket } from '../core/rate-limit/token-bucket.ts';
+import { sleep } from './async.ts';
+import type { Env } from './env.ts';
+
+/** Paces work to an average rate. A single cost may exceed the rate, and the work after it then waits longer. */
+export class RateLimiter {
+  readonly #env: Pick<Env, 'clock' | 'timers'>;
+  readonly #bucket: TokenBucket;
+
+  constructor(env: Pick<Env, 'clock' | 'timers'>, ratePerSecond: number) {
+    this.#env = env;
+    this.#bucket = new TokenBucket({ ratePerSecond }, env.clock.monotonicMs());
+  }
+
+  /** Charges `cost`, and resolves when the debt is paid or `signal` is aborted. */
+  async take(cost: number, signal?: AbortSignal): Promise<void> {
+    const { clock, timers } = this.#env;
+    this.#bucket.charge(cost, clock.monotonicMs());
+    while (!signal?.aborted) {
+      const waitMs = this.#bucket.waitMs(clock.monotonicMs());
+      if (waitMs === 0) return;
+      await sleep(timers, waitMs, signal);
+    }
+  }
+}

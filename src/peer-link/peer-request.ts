@@ -1,0 +1,44 @@
+/** Peer calls as promises with typed replies. The calls on the hot path use `PeerLink.call` directly, to avoid the promise. */
+
+import type { ReplicaError } from '../gen/kindred/peer/v1/peer.ts';
+import {
+  type CallBody,
+  type CallName,
+  type CallOf,
+  type CallOutcome,
+  peerCalls,
+  type ReplyTo,
+} from './peer-calls.ts';
+import type { PeerLink } from './peer-link.ts';
+
+/** The reason that a request has no reply. `error` means that the peer returned an error. */
+export type RequestFailure =
+  | { readonly kind: 'error'; readonly error: ReplicaError }
+  | Exclude<CallOutcome, { readonly kind: 'reply' }>;
+
+export type RequestOutcome<Name extends CallName> =
+  | { readonly kind: 'reply'; readonly value: ReplyTo<Name> }
+  | RequestFailure;
+
+/** Sends one call, and never rejects. `link` is `undefined` for a node that isn't a member. See `PeerLink.call` for `placedBy`. */
+export function request<Name extends CallName>(
+  link: Pick<PeerLink, 'call'> | undefined,
+  name: Name,
+  value: CallOf<Name>,
+  { timeoutMs, placedBy }: { readonly timeoutMs: number; readonly placedBy?: number | undefined },
+): Promise<RequestOutcome<Name>> {
+  return new Promise((resolve) => {
+    if (link === undefined) return resolve({ kind: 'not-sent', reason: 'not-connected' });
+    const body = { $case: name, value } as CallBody;
+    link.call(body, timeoutMs, (outcome) => resolve(typedOutcome(name, outcome)), placedBy);
+  });
+}
+
+/** Matches a reply to its call. A reply of the wrong type leaves it unknown whether the peer executed the call. */
+export function typedOutcome<Name extends CallName>(name: Name, outcome: CallOutcome): RequestOutcome<Name> {
+  if (outcome.kind !== 'reply') return outcome;
+  const { reply } = outcome;
+  if (reply.$case === 'error') return { kind: 'error', error: reply.value };
+  if (reply.$case !== peerCalls[name].reply.name) return { kind: 'lost', reason: 'malformed' };
+  return { kind: 'reply', value: reply.value as ReplyTo<Name> };
+}
