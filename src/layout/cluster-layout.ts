@@ -23,7 +23,7 @@ import { isSameAddress, type MemberAddress, mapAt } from '../core/cluster-map/me
 import { type NodeId, type PartitionId, partitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { type Layout, ringNameOf } from '../core/layout/layout.ts';
-import { copiesOf, ownerClasses } from '../core/layout/owner-class.ts';
+import { copiesOf, type OwnerClass, ownerClasses } from '../core/layout/owner-class.ts';
 import { inEither, inFirstOnly } from '../core/layout/partition-lists.ts';
 import { Placement } from '../core/layout/placement.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
@@ -54,12 +54,12 @@ export class ClusterLayout implements Layout {
   readonly #buckets = new Map<string, Bucket>();
   /** All buckets by name. The same object under every map. */
   readonly buckets: ReadonlyMap<string, Bucket> = this.#buckets;
-  readonly #classes = new Map<string, { readonly replication: number }>();
+  readonly #classes = new Map<string, { readonly replication: OwnerClass }>();
   /**
    * The class of each bucket (core/layout/owner-class.ts), which is its N unless that is changing. Methods with a parameter
    * `replication` take such a class. This is the same object under every map.
    */
-  readonly classes: ReadonlyMap<string, { readonly replication: number }> = this.#classes;
+  readonly classes: ReadonlyMap<string, { readonly replication: OwnerClass }> = this.#classes;
   readonly #listeners: ((map: ClusterMap, before: ClusterMap) => void)[] = [];
   readonly #relocationListeners: (() => void)[] = [];
   readonly #relocated = new Map<string, MemberAddress>();
@@ -160,14 +160,14 @@ export class ClusterLayout implements Layout {
   }
 
   /** The existing classes, ascending. */
-  get classNumbers(): readonly number[] {
+  get classNumbers(): readonly OwnerClass[] {
     return [...new Set([...this.classes.values()].map(({ replication }) => replication))].sort(
       (a, b) => a - b,
     );
   }
 
   /** The class of a bucket now. `undefined`: there is no such bucket any more. */
-  readonly ownerClassOf = (bucket: string): number | undefined => this.#classes.get(bucket)?.replication;
+  readonly ownerClassOf = (bucket: string): OwnerClass | undefined => this.#classes.get(bucket)?.replication;
 
   /**
    * The present owners of each partition, for buckets with this many copies. There is one table for each number and map, built

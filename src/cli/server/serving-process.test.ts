@@ -48,7 +48,7 @@ test('a connection that breaks where nobody listens ends nothing, and a defect s
           console.log('broken', error.code);
           setImmediate(() => { throw new TypeError('a mistake'); });
         },
-        onDefect: (error) => console.log('defect', error.message),
+        onBug: (error) => console.log('defect', error.message),
       });
       const server = createServer((socket) => socket.resetAndDestroy());
       server.listen(0, '127.0.0.1', () => connect(server.address().port, '127.0.0.1'));`),

@@ -8,6 +8,14 @@
 import { assert } from '../assert.ts';
 import type { ChangeStep, ClusterMap } from '../cluster-map/cluster-map.ts';
 
+/** Identifies the buckets whose keys have the same replicas. It's not a replication factor: use `copiesOf` to get one. */
+export type OwnerClass = number & { readonly brand: 'OwnerClass' };
+
+/** The class of buckets whose replication factor isn't changing. That of a linearizable bucket never changes. */
+export function stableOwnerClass(replication: number): OwnerClass {
+  return replication as OwnerClass;
+}
+
 /** Copies that a key can have. */
 export const copiesMax = 15;
 
@@ -17,11 +25,11 @@ export interface ClassCopies {
   readonly other: number;
 }
 
-export function ownerClass({ present, other }: ClassCopies, step: ChangeStep | undefined): number {
+export function ownerClass({ present, other }: ClassCopies, step: ChangeStep | undefined): OwnerClass {
   assert(Math.max(present, other) <= copiesMax, `a key has at most ${copiesMax} copies`);
-  if (present === other) return present;
+  if (present === other) return stableOwnerClass(present);
   const [before, after] = step === 'tidy' ? [other, present] : [present, other];
-  return before + (copiesMax + 1) * after;
+  return (before + (copiesMax + 1) * after) as OwnerClass;
 }
 
 export function copiesOf(ownerClass: number, step: ChangeStep | undefined): ClassCopies {
@@ -34,7 +42,7 @@ export function copiesOf(ownerClass: number, step: ChangeStep | undefined): Clas
 export function ownerClasses({
   present,
   change,
-}: Pick<ClusterMap, 'present' | 'change'>): ReadonlyMap<string, number> {
+}: Pick<ClusterMap, 'present' | 'change'>): ReadonlyMap<string, OwnerClass> {
   const others = new Map(change?.other.buckets.map(({ name, replication }) => [name, replication]));
   return new Map(
     present.buckets.map(({ name, replication }) => {

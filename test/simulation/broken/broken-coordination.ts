@@ -40,8 +40,8 @@ export const brokenCoordination: readonly BrokenVersion[] = [
     patches: [
       {
         file: reads,
-        was: 'answers >= quorumOf(nodes.length)',
-        becomes: 'answers > quorumOf(nodes.length) * 2',
+        was: 'responses >= quorumOf(nodes.length)',
+        becomes: 'responses > quorumOf(nodes.length) * 2',
       },
     ],
   },
