@@ -64,9 +64,9 @@ export async function read(): Promise<unknown> {
   'src/membership/gossip.ts': `import { now } from '../env/env.ts';\n\nexport const gossip: unknown = now;\n`,
   'src/repair/hints/hints.ts': `import { engine } from '../../storage/engine.ts';\n\nexport const hints: unknown = engine;\n`,
   'src/repair/anti-entropy/trees.ts': `import { engine } from '../../storage/engine.ts';\n\nexport const trees: unknown = engine;\n`,
-  'src/repair/tombstones/judge.ts': `import { trees } from '../comparison/trees.ts';\n\nexport const judge: unknown = trees;\n`,
-  'src/api/get.ts': `import { server } from '../grpc-server/server.ts';
-import { read } from '../coordinator/reader.ts';
+  'src/repair/tombstones/judge.ts': `import { trees } from '../anti-entropy/trees.ts';\n\nexport const judge: unknown = trees;\n`,
+  'src/api/get.ts': `import { read } from '../coordinator/reader.ts';
+import { server } from '../grpc-server/server.ts';
 
 export const get: unknown = [read, server];
 `,

@@ -11,8 +11,8 @@ export const brokenAddresses: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/membership/peer-locator.ts',
-        was: '    layout.relocate(node, address);\n  }',
-        becomes: '  }',
+        was: '; layout.relocate(node, address);',
+        becomes: ';',
       },
     ],
   },
