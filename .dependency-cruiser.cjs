@@ -3,8 +3,8 @@
  *
  *   main -> cli -> node -> api -> {coordinator, linearizable, replica, membership, repair, reconfiguration, scan} -> {storage, peer-link} -> env -> core
  *
- * Only `api` and `node` know `grpc-server`. Every shell folder may import `config`, `observe` and `layout`, and the ports also `http2`
- * and `tls`.
+ * Only `api` and `node` know `grpc-server`. Every shell folder may import `config`, `observe` and `layout`, and the ports also `grpc`,
+ * `http2` and `tls`.
  *
  * Rules say what the author should do instead. `test/fences` plants a violation of each and expects its name.
  * Two traps: dependency-cruiser reads TypeScript 7 only through @swc/core and otherwise cruises nothing and is
@@ -100,10 +100,9 @@ module.exports = {
     {
       name: 'http2-stands-on-env',
       severity: 'error',
-      comment:
-        'http2 carries bytes of streams and knows neither clients nor nodes: they give it their receivers',
-      from: sources('^src/http2/'),
-      to: outside('http2|env|core'),
+      comment: 'http2 and grpc carry bytes and know neither clients nor nodes: pass in a receiver instead',
+      from: sources('^src/(http2|grpc)/'),
+      to: outside('http2|grpc|env|core'),
     },
     {
       name: 'grpc-server-stands-on-env',
@@ -111,7 +110,7 @@ module.exports = {
       comment:
         'port carries messages of clients: what a method does is handed to it by api through an interface',
       from: sources('^src/grpc-server/'),
-      to: outside('grpc-server|http2|tls|gen|config|observe|env|core'),
+      to: outside('grpc-server|grpc|http2|tls|gen|config|observe|env|core'),
     },
     {
       name: 'peer-link-stands-on-env',
@@ -119,7 +118,7 @@ module.exports = {
       comment:
         'peer-link carries messages between nodes: what a call does is handed to it by node/ through an interface',
       from: sources('^src/peer-link/'),
-      to: outside('peer-link|http2|tls|gen|config|observe|env|core'),
+      to: outside('peer-link|grpc|http2|tls|gen|config|observe|env|core'),
     },
     {
       name: 'only-api-and-node-know-the-grpc-server',

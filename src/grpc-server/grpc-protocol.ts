@@ -33,15 +33,3 @@ export const ownHeaders: ReadonlySet<string> = new Set([
   'te',
   'content-type',
 ]);
-
-/** The prefix of each message: a flag for compression, and the length. */
-export const prefixBytes = 5;
-
-/** A message with its prefix. */
-export function framed(message: Uint8Array): Buffer {
-  const bytes = Buffer.allocUnsafe(prefixBytes + message.length);
-  bytes[0] = 0;
-  bytes.writeUInt32BE(message.length, 1);
-  bytes.set(message, prefixBytes);
-  return bytes;
-}

@@ -1,15 +1,13 @@
 /**
  * One end of a gRPC stream between nodes, which carries frames with checksums. The two ends differ only in how they end
  * (`StreamEnd`).
- *
- * In HTTP/2, a gRPC message is a flag for compression, four bytes of length (big-endian) and the content
- * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md).
  */
 
 import { assert } from '../core/assert.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { type FrameStream, NetworkError } from '../env/network.ts';
+import { frameMessage, type MessageFault, MessageReader } from '../grpc/framing.ts';
 import { errorCodes } from '../http2/frame.ts';
 import type { HeaderBlock } from '../http2/hpack-encoder.ts';
 import type { Http2Stream, StreamReceiver } from '../http2/stream.ts';
@@ -20,15 +18,6 @@ export interface FrameStreamOptions {
   readonly closeGraceMs: number;
 }
 
-/** Flag of compression and length. */
-const prefixBytes = 5;
-
-/** Why received bytes are not a message. */
-type MessageFault =
-  | { readonly kind: 'too-large'; readonly bytes: number }
-  /** The message is compressed, which nobody asked for. */
-  | { readonly kind: 'compressed' };
-
 /** The length of the checksum after each frame, little-endian. */
 const checksumBytes = 4;
 
@@ -38,12 +27,8 @@ const checksumBytes = 4;
  * checksums of their own, but the contexts, dots and errors around them do not.
  */
 function sealed(frame: Uint8Array): Buffer {
-  const end = prefixBytes + frame.byteLength;
-  const bytes = Buffer.allocUnsafe(end + checksumBytes);
-  bytes[0] = 0;
-  bytes.writeUInt32BE(frame.byteLength + checksumBytes, 1);
-  bytes.set(frame, prefixBytes);
-  bytes.writeUInt32LE(crc32(frame), end);
+  const bytes = frameMessage(frame, checksumBytes);
+  bytes.writeUInt32LE(crc32(frame), bytes.length - checksumBytes);
   return bytes;
 }
 
@@ -267,67 +252,5 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
       case 'compressed':
         return new NetworkError('frame-damaged', `a frame from ${peer} is marked as compressed`);
     }
-  }
-}
-
-/** Splits received bytes into messages. A message that arrives in one piece is not copied. */
-export class MessageReader {
-  readonly #bytesMax: number;
-  readonly #onMessage: (message: Buffer) => void;
-  /** The pieces of the incomplete message, and their total size. */
-  #pieces: Buffer[] = [];
-  #bytes = 0;
-  /** The length of that message with its prefix. `undefined`: the prefix is incomplete. */
-  #needed: number | undefined;
-
-  /** `bytesMax`: for one message. `onMessage` is called for each message in order, with a view of the received bytes. */
-  constructor(bytesMax: number, onMessage: (message: Buffer) => void) {
-    this.#bytesMax = bytesMax;
-    this.#onMessage = onMessage;
-  }
-
-  /** Takes received bytes. After a fault nothing more may be read. */
-  read(chunk: Buffer): MessageFault | undefined {
-    let rest = chunk;
-    if (this.#bytes > 0) {
-      if (this.#needed === undefined) {
-        // A split prefix is rare. The pieces are joined, and treated as if they had arrived together.
-        rest = Buffer.concat([...this.#pieces, chunk]);
-        this.#pieces = [];
-        this.#bytes = 0;
-      } else {
-        const missing = this.#needed - this.#bytes;
-        if (chunk.length < missing) {
-          this.#keep(chunk);
-          return undefined;
-        }
-        this.#pieces.push(chunk.subarray(0, missing));
-        const message = Buffer.concat(this.#pieces, this.#needed).subarray(prefixBytes);
-        this.#pieces = [];
-        this.#bytes = 0;
-        this.#needed = undefined;
-        rest = chunk.subarray(missing);
-        this.#onMessage(message);
-      }
-    }
-    while (rest.length >= prefixBytes) {
-      const length = rest.readUInt32BE(1);
-      if (length > this.#bytesMax) return { kind: 'too-large', bytes: length };
-      if (rest[0] !== 0) return { kind: 'compressed' };
-      const end = prefixBytes + length;
-      if (rest.length < end) {
-        this.#needed = end;
-        break;
-      }
-      this.#onMessage(rest.subarray(prefixBytes, end));
-      rest = rest.subarray(end);
-    }
-    if (rest.length > 0) this.#keep(rest);
-    return undefined;
-  }
-
-  #keep(piece: Buffer): void {
-    this.#pieces.push(piece);
-    this.#bytes += piece.length;
   }
 }

@@ -7,12 +7,13 @@
 
 import { type StatusObject, status } from '@grpc/grpc-js';
 import type { Clock } from '../../env/env.ts';
+import { frameMessage, prefixBytes } from '../../grpc/framing.ts';
 import { RepeatedFields } from '../../http2/hpack-encoder.ts';
 import type { RequestHead } from '../../http2/request-head.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { Http2Stream, Session, StreamReceiver } from '../../http2/stream.ts';
 import { failureBlock, responseFields } from '../failure-block.ts';
-import { framed, isPlainType, ownHeaders, prefixBytes, timeoutMsOf } from '../grpc-protocol.ts';
+import { isPlainType, ownHeaders, timeoutMsOf } from '../grpc-protocol.ts';
 import {
   type CallRoutes,
   type CallStream,
@@ -249,7 +250,7 @@ class UnaryCall implements IncomingUnaryCall, StreamReceiver, CallStream {
     if (stream.response(responseHeading, message, okTrailers)) return;
     // The answer has to wait for the client, or is too large for one frame.
     stream.respond(responseHeading, false);
-    stream.write(framed(message));
+    stream.write(frameMessage(message));
     stream.finish(okTrailers);
   }
 

@@ -16,10 +16,11 @@ import {
 import { type Server, type StatusObject, status } from '@grpc/grpc-js';
 import { type UploadBudget, uploadWindow } from '../../core/admission/upload-window.ts';
 import type { Env } from '../../env/env.ts';
+import { frameMessage, prefixBytes } from '../../grpc/framing.ts';
 import { endWhenOld } from '../../http2/connection-age.ts';
 import { initialWindow, windowMax } from '../../http2/frame.ts';
 import { connectionWindow } from '../../http2/receive-window.ts';
-import { framed, isPlainType, ownHeaders, prefixBytes, timeoutMsOf } from '../grpc-protocol.ts';
+import { isPlainType, ownHeaders, timeoutMsOf } from '../grpc-protocol.ts';
 import {
   type CallRoutes,
   type IncomingUnaryCall,
@@ -293,7 +294,7 @@ class NodeUnaryCall implements IncomingUnaryCall {
     const { stream } = this;
     stream.respond(responseHeaders, withTrailers);
     stream.once('wantTrailers', sendOkTrailers);
-    stream.end(framed(message));
+    stream.end(frameMessage(message));
   }
 
   /** Answers with trailers only. What the client still sends is read and dropped. */

@@ -1,13 +1,13 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { MessageReader } from './frame-stream.ts';
+import { frameMessage, MessageReader } from './framing.ts';
 
-function framed(message: Uint8Array, flag = 0): Buffer {
-  const prefix = Buffer.alloc(5);
-  prefix[0] = flag;
-  prefix.writeUInt32BE(message.length, 1);
-  return Buffer.concat([prefix, message]);
-}
+test('the prefix holds the length, including spare bytes', () => {
+  expect([...frameMessage(Uint8Array.of(7, 8))]).toEqual([0, 0, 0, 0, 2, 7, 8]);
+  const spare = frameMessage(Uint8Array.of(7), 300);
+  expect([...spare.subarray(0, 6)]).toEqual([0, 0, 0, 1, 45, 7]);
+  expect(spare.length).toBe(306);
+});
 
 test('messages come out whole and in order, however the stream is cut', () => {
   fc.assert(
@@ -15,7 +15,7 @@ test('messages come out whole and in order, however the stream is cut', () => {
       fc.array(fc.uint8Array({ maxLength: 40 }), { maxLength: 12 }),
       fc.array(fc.nat({ max: 12 }), { minLength: 1, maxLength: 20 }),
       (messages, cuts) => {
-        const stream = Buffer.concat(messages.map((message) => framed(message)));
+        const stream = Buffer.concat(messages.map((message) => frameMessage(message)));
         const read: Buffer[] = [];
         const reader = new MessageReader(40, (message) => read.push(message));
         for (let at = 0, i = 0; at < stream.length; i++) {
@@ -31,13 +31,13 @@ test('messages come out whole and in order, however the stream is cut', () => {
 
 test('a message above the limit is a fault before its bytes have come', () => {
   const reader = new MessageReader(10, () => {});
-  expect(reader.read(framed(new Uint8Array(10)))).toBeUndefined();
-  const prefix = framed(new Uint8Array(11)).subarray(0, 5);
+  expect(reader.read(frameMessage(new Uint8Array(10)))).toBeUndefined();
+  const prefix = frameMessage(new Uint8Array(11)).subarray(0, 5);
   expect(reader.read(prefix.subarray(0, 3))).toBeUndefined();
   expect(reader.read(prefix.subarray(3))).toEqual({ kind: 'too-large', bytes: 11 });
 });
 
 test('a compressed message is a fault', () => {
   const reader = new MessageReader(10, () => {});
-  expect(reader.read(framed(new Uint8Array(3), 1))).toEqual({ kind: 'compressed' });
+  expect(reader.read(Buffer.of(1, 0, 0, 0, 0))).toEqual({ kind: 'compressed' });
 });
