@@ -15,19 +15,22 @@ export const protobufPackage = "kindred.peer.v1";
 
 export const protobufFileName = "kindred/peer/v1/peer.proto";
 
-/** Why a record is sent. */
+/** The reason that a record is sent. */
 export const Origin = {
   /** ORIGIN_UNSPECIFIED - Never sent. */
   ORIGIN_UNSPECIFIED: 0,
-  /** ORIGIN_WRITE - A client wrote it just now. */
+  /** ORIGIN_WRITE - A client just wrote the record. */
   ORIGIN_WRITE: 1,
-  /** ORIGIN_HINT - It was kept while the replica was away. */
+  /** ORIGIN_HINT - The record was stored as a hint while the replica was unavailable. */
   ORIGIN_HINT: 2,
-  /** ORIGIN_READ_REPAIR - A read found the replica behind. */
+  /** ORIGIN_READ_REPAIR - A read found that the replica is stale. */
   ORIGIN_READ_REPAIR: 3,
-  /** ORIGIN_ANTI_ENTROPY - A comparison found the replica behind. */
+  /** ORIGIN_ANTI_ENTROPY - Anti-entropy found that the replica is stale. */
   ORIGIN_ANTI_ENTROPY: 4,
-  /** ORIGIN_RESTORE - The replica's own record is damaged. This is what the others held after that was known, and may replace it. */
+  /**
+   * ORIGIN_RESTORE - The replica's record is corrupt. This record was read from the other replicas after the corruption was detected,
+   * and may replace it.
+   */
   ORIGIN_RESTORE: 6,
   UNRECOGNIZED: -1,
 } as const;
@@ -91,83 +94,85 @@ export function originToJSON(object: Origin): string {
   }
 }
 
-/** A node that waits to be added. One frame, the first. */
+/** Describes a node that is waiting to be added. It is the only frame that the node sends. */
 export interface WaitRequest {
-  /** The cluster that it wants to join. Empty: whichever answers. */
+  /** The cluster to join. If it's empty, the node joins whichever cluster responds. */
   clusterId: string;
-  /** Its name. */
+  /** The node's name. */
   nodeId: string;
-  /** The name or address at which others reach it. */
+  /** The host name or address at which other nodes reach the node. */
   host: string;
-  /** Its port for clients. */
+  /** The port for clients. */
   clientPort: number;
-  /** Its port for other nodes. */
+  /** The port for other nodes. */
   peerPort: number;
-  /** Its port for metrics. */
+  /** The port for metrics. */
   httpPort: number;
-  /** What it shares its fate with. */
+  /** The node's failure domain. */
   zone: string;
-  /** Its share of the keys in relation to others. */
+  /** The node's share of the keys, relative to other nodes. */
   weight: number;
-  /** Free bytes on the disk of its data directory. 0: not known. */
+  /** The free space on the data directory's disk in bytes, or 0 if unknown. */
   diskFree: number;
-  /** The release it runs, for people. */
+  /** The node's release, for display. */
   softwareVersion: string;
 }
 
-/** What a waiting node hears. */
+/** An update for a waiting node. */
 export interface WaitResponse {
-  /** Why it cannot join, in a sentence. Empty: it can. */
+  /** The reason that the node can't join, as a sentence. Empty if it can join. */
   refusal: string;
-  /** The text of the cluster map. */
+  /** The encoded cluster map. */
   map: string;
 }
 
-/** Who is calling, in the first frame of a stream. */
+/** Identifies a node in the first frame of a stream. */
 export interface Hello {
   /**
-   * The oldest version of this protocol that the node speaks. Releases that say no newest_protocol_version speak this one only,
-   * and refuse every other number.
+   * The oldest protocol version that the node supports. Releases that omit newest_protocol_version support only this
+   * version and reject all others.
    */
   protocolVersion: number;
-  /** The cluster it belongs to. Another one: refused. */
+  /** The node's cluster. A node from another cluster is rejected. */
   clusterId: string;
-  /** Its name in the configuration. One that is no member: refused. */
+  /** The node's name in the configuration. A node that is not a member is rejected. */
   nodeId: string;
-  /** The random id of its data store, below 2^53: the Dot.replica of the writes it coordinates. */
+  /** The random ID of the node's store, below 2^53. It is the Dot.replica of the writes that the node coordinates. */
   replicaId: number;
   /**
-   * Canonical JSON of everything that all nodes must agree on: members, zones, weights, N, Q, buckets.
-   * Another one: refused, unless only addresses differ (see layout_digest).
+   * Canonical JSON of everything that all nodes must agree on: members, zones, weights, N, Q and buckets. A node with a
+   * different configuration is rejected, unless only addresses differ (see layout_digest).
    */
   configuration: string;
-  /** The release it runs, for people. */
+  /** The node's release, for display. */
   softwareVersion: string;
   /**
-   * Of the process: the wall clock at its start, in microseconds since 1970. Below 2^53. Tells the
-   * processes of one store apart; which of them is newer, opened_at_mark knows better.
+   * The wall-clock time at which the process started. It distinguishes the processes of one store. Use opened_at_mark
+   * to decide which process is newer.
    */
   generation: number;
   /**
-   * The time mark that its data store held when this process opened it: microseconds since 1970, below
-   * 2^53. 0: a new store, or a release that does not say. Less than HeartbeatRequest.stored_mark said
-   * once: the store has been put back to an earlier state, and may not name writes under its id.
+   * The store's watermark when this process opened it, or 0 for a new store or an older release. If it's less than an
+   * earlier HeartbeatRequest.stored_mark, the store was rolled back and must not assign dots under its ID.
    */
   openedAtMark: number;
-  /**
-   * Whose data its store holds besides its own: the replica_id that the store had before it took a new one, because its
-   * directory is a copy or an earlier state. 0: none.
-   */
+  /** The store's previous replica_id, if it took a new one because its directory was copied or rolled back. Otherwise 0. */
   formerReplicaId: number;
-  /** The time mark of those data under former_replica_id. 0: none, or not known. */
+  /** The store's watermark under former_replica_id, or 0 if there is none or it's unknown. */
   formerMark: number;
-  /** The newest version of this protocol that the node speaks. Two nodes use the newest that both speak. 0: protocol_version. */
+  /**
+   * The newest protocol version that the node supports. Two nodes use the newest version that both support. 0 means
+   * protocol_version.
+   */
   newestProtocolVersion: number;
-  /** The storage format of its data store: nothing in it is newer. A node that cannot read it is refused. 0: 1. */
+  /**
+   * The newest storage format that the node's store contains. A node that can't read this format is rejected. 0 means
+   * 1.
+   */
   storageFormat: number;
-  /** The newest storage format that the node reads. 0: 1. */
+  /** The newest storage format that the node can read. 0 means 1. */
   newestStorageFormat: number;
-  /** The number of the cluster map that the node serves by. 0: 1. */
+  /** The version of the cluster map that the node uses. 0 means 1. */
   mapNumber: number;
   /** Where the node listens: its host, client port, peer port and HTTP port, separated by spaces. Release 0.2.0 omits it. */
   address?:
@@ -180,24 +185,24 @@ export interface Hello {
   layoutDigest?: string | undefined;
 }
 
-/** The answer to Hello, in the first frame of the other direction. */
+/** The response to Hello, in the first frame of the other direction. */
 export interface HelloReply {
-  /** Whether the answering node talks to this caller. False: it closes the stream after this frame. */
+  /** Whether the receiver accepts the caller. If false, the receiver closes the stream after this frame. */
   accepted: boolean;
-  /** What differs, with both sides, for people. Empty if accepted. */
+  /** A human-readable description of the mismatch, with the values of both nodes. Empty if accepted. */
   refusal: string;
-  /** Who is answering. */
+  /** Identifies the responding node. */
   self:
     | Hello
     | undefined;
   /**
-   * Refused because the caller's data store has been put back to an earlier state. It must stop, and
-   * come back with another replica_id.
+   * True if the caller was rejected because its store was rolled back. The caller must stop and restart with a new
+   * replica_id.
    */
   setBack: boolean;
   /**
-   * Refused because what the caller's store holds is older than deletions which the answering node has since collected:
-   * it would bring the deleted values back. The caller must stop, and come back empty.
+   * True if the caller was rejected because its data is older than tombstones that the receiver has garbage-collected,
+   * so it could resurrect deleted values. The caller must stop and restart with an empty store.
    */
   outdated: boolean;
 }
@@ -205,119 +210,120 @@ export interface HelloReply {
 /** A frame of calls. */
 export interface ExchangeRequest {
   /**
-   * The number of the cluster map by which the keys in the calls were placed, which need not be the sender's newest. It fences
-   * senders that missed a change of owners: a receiver with a newer map answers WRONG_LAYOUT, and one with an older map gets the
-   * newer one first.
+   * The version of the cluster map that was used to place the keys of the calls. It may be older than the sender's
+   * newest map. It fences senders that missed a membership change: a receiver with a newer map returns WRONG_LAYOUT,
+   * and a receiver with an older map fetches the newer one first.
    */
   layoutVersion: number;
-  /** The calls that were queued. Empty in a frame that only greets. */
+  /** The queued calls. Empty in a frame that contains only the handshake. */
   calls: ReplicaCall[];
-  /** Who is calling. In the first frame of a stream only. */
+  /** Identifies the caller. Set only in the first frame of a stream. */
   hello: Hello | undefined;
 }
 
 /** A frame of replies. */
 export interface ExchangeResponse {
-  /** The replies that were ready, in any order; one for each call. */
+  /** The replies that are ready, in any order. Each call gets one reply. */
   replies: ReplicaReply[];
-  /** The answer to ExchangeRequest.hello. In the first frame of a stream only. */
+  /** The response to ExchangeRequest.hello. Set only in the first frame of a stream. */
   hello: HelloReply | undefined;
 }
 
-/** One thing asked of a replica. */
+/** One request to a replica. */
 export interface ReplicaCall {
-  /** Chosen by the sender: below 2^53, unique among those in flight on this stream. */
+  /** An ID below 2^53 that is unique among the calls in flight on this stream. The sender chooses it. */
   id: number;
-  /** What is left of the client's deadline, in milliseconds. 0: it has passed, EXPIRED. */
+  /** The time until the client's deadline, in milliseconds. If it's 0, the call fails with EXPIRED. */
   timeoutMs: number;
-  /** What to do. Required. */
+  /** The request. Required. */
   call:
     | //
-    /** Read a record. */
+    /** Reads a record. */
     { $case: "read"; value: ReadRecord }
     | //
-    /** Merge a record into the stored one. */
+    /** Merges a record into the stored one. */
     { $case: "merge"; value: MergeRecord }
     | //
-    /** Coordinate an operation of a client. */
+    /** Coordinates a client's operation. */
     { $case: "forwarded"; value: ForwardedOperation }
     | //
-    /** Look for the write with a request id. */
+    /** Looks for the write with a request ID. */
     { $case: "find"; value: FindWrite }
     | //
-    /** Keep a record for a node that is away. */
+    /** Stores a hint for an unavailable node. */
     { $case: "keepHint"; value: KeepHint }
     | //
-    /** Tell hashes of the Merkle trees. */
+    /** Returns Merkle tree hashes. */
     { $case: "readTree"; value: ReadTree }
     | //
-    /** List what leaves of a tree stand for. */
+    /** Lists the keys under Merkle tree leaves. */
     { $case: "listLeaf"; value: ListLeaf }
     | //
-    /** Make what was compared durable. */
+    /** Makes the result of an anti-entropy exchange durable. */
     { $case: "endComparison"; value: EndComparison }
     | //
-    /** Tell, and hear, the cluster map. */
+    /** Exchanges cluster maps. */
     { $case: "tellMap"; value: TellMap }
     | //
-    /** Vote on the next cluster map. */
+    /** Votes on the next cluster map. */
     { $case: "voteOnMap"; value: VoteOnMap }
     | //
-    /** Say how far the change of owners is. */
+    /** Reports the progress of a membership change. */
     { $case: "readChange"; value: ReadChange }
     | //
-    /** Hand over the records of a partition. */
+    /** Returns the records of a partition for a transfer. */
     { $case: "readRange"; value: ReadRange }
     | //
-    /** Answer a leader or a reader of linearizable keys. */
+    /** Executes a Paxos step for linearizable keys. */
     { $case: "askOwner"; value: AskOwner }
     | //
-    /** Do something as the leader of a linearizable key. */
+    /** Executes an operation as the leader of a linearizable key. */
     { $case: "leadKey"; value: LeadKey }
     | //
-    /** List records of a partition for a scan. */
+    /** Lists the records of a partition for a scan. */
     { $case: "scanPartition"; value: ScanPartition }
     | //
-    /** Tell what changes. */
+    /** Returns changes for a watch. */
     { $case: "followChanges"; value: FollowChanges }
     | undefined;
 }
 
-/** Reads what the replica holds for a key. */
+/** Reads the replica's record of a key. */
 export interface ReadRecord {
   /** The encoded (bucket, key). */
   key: Uint8Array;
-  /** Answer the digest without the record. */
+  /** Returns only the digest, without the record. */
   digestOnly: boolean;
 }
 
 /**
- * Brings a whole record in its canonical encoding, encoded once by the coordinator. A replica that holds
- * nothing for the key stores these bytes as they are.
+ * Sends a complete record, which the coordinator encodes once in the canonical encoding. A replica that has no record
+ * of the key stores these bytes unchanged.
  */
 export interface MergeRecord {
   /** The encoded (bucket, key). */
   key: Uint8Array;
-  /** The record: at most 8 MiB. */
+  /** The record, up to 8 MiB. */
   record: Uint8Array;
-  /** Where it comes from. */
+  /** The reason that the record is sent. */
   origin: Origin;
-  /** Force it to disk (fsync) before replying. */
+  /** Syncs the record to disk before replying. */
   sync: boolean;
   /**
-   * With ORIGIN_HINT: the newest stored_mark of the receiver that the sender had heard when it kept the hint. A receiver
-   * that has since collected deletions refuses the hint, because it may be older than they. 0: not known.
+   * For ORIGIN_HINT, the receiver's newest stored_mark that the sender knew when it stored the hint, or 0 if unknown. A
+   * receiver that has garbage-collected tombstones since then rejects the hint, because the hint may be older than
+   * those deletions.
    */
   receiverMark: number;
 }
 
-/** An operation whose coordinator must be a replica of the key. Never forwarded a second time. */
+/** An operation whose coordinator must be a replica of the key. It is never forwarded a second time. */
 export interface ForwardedOperation {
   /** An encoded kindred.v1.Operation. */
   operation: Uint8Array;
 }
 
-/** Looks for the write with a request id among the versions of a key. */
+/** Searches the versions of a key for the write with a request ID. */
 export interface FindWrite {
   /** The encoded (bucket, key). */
   key: Uint8Array;
@@ -325,129 +331,135 @@ export interface FindWrite {
   requestId: Uint8Array;
 }
 
-/** Asks a node that is no replica of the key to keep a record durably for one that is away (sloppy hand-off). */
+/** Asks a fallback node to store a durable hint for an unavailable replica (sloppy quorum). */
 export interface KeepHint {
-  /** The node id of the replica that is away. */
+  /** The node ID of the unavailable replica. */
   target: string;
   /** The encoded (bucket, key). */
   key: Uint8Array;
-  /** The record: at most 8 MiB. */
+  /** The record, up to 8 MiB. */
   record: Uint8Array;
-  /** The newest stored_mark of the target that the sender has heard. 0: not known. */
+  /** The target's newest stored_mark that the sender knows, or 0 if unknown. */
   targetMark: number;
 }
 
 /**
- * Asks for hashes of the trees over the partitions that both nodes own. Level 0: the root. Level 1: the groups of
- * partitions under the root. Level 2: the partitions of groups. Level 3: the leaves of partitions.
+ * Requests Merkle tree hashes for the partitions that both nodes store. Level 0 is the root, level 1 has groups of
+ * partitions, level 2 has partitions, and level 3 has the leaves of each partition.
  */
 export interface ReadTree {
-  /** Of the buckets with this many replicas: buckets that differ in it have trees of their own. */
+  /** The owner class of the buckets, which is usually their replication factor. Each class has separate trees. */
   replication: number;
-  /** Which level to tell: 0 to 3. */
+  /** The level to return, from 0 to 3. */
   level: number;
-  /** Whose children to tell: nodes of the level above, ascending. Empty for levels 0 and 1. At most 1,024. */
+  /** The tree nodes whose children to return, in ascending order, up to 1,024. Empty for levels 0 and 1. */
   parents: number[];
-  /** Also over partitions of which one of the two is a next or a former owner: for the comparisons of a change. */
+  /** Includes partitions that one of the two nodes is gaining or losing in a membership change. */
   changing: boolean;
 }
 
-/** Asks for the keys and digests under leaves of one partition. */
+/** Requests the keys and digests under some leaves of one partition. */
 export interface ListLeaf {
-  /** Of the buckets with this many replicas. */
+  /** The owner class of the buckets. See ReadTree. */
   replication: number;
   /** The partition. */
   partition: number;
-  /** The leaves in it, ascending. At least one. */
+  /** The leaves, in ascending order. At least one is required. */
   leaves: number[];
-  /** Begin behind this record key. Empty: at the first. */
+  /** Starts after this record key. If it's empty, starts at the first key. */
   after: Uint8Array;
-  /** At most so many entries: 1 to 10,000. */
+  /** The maximum number of entries, from 1 to 10,000. */
   limit: number;
-  /** As in ReadTree. */
+  /** See ReadTree. */
   changing: boolean;
 }
 
 /**
- * Says that all that was compared on this stream since the last EndComparison is equal now. The replica brings all it
- * holds to stable storage before it replies.
+ * Declares that everything compared on this stream since the last EndComparison is in sync. The replica syncs all of
+ * its data to stable storage before it replies.
  */
 export interface EndComparison {
-  /** Of the buckets with this many replicas. */
+  /** The owner class of the buckets. See ReadTree. */
   replication: number;
 }
 
-/** Tells the sender's cluster map, and asks for the receiver's. Served whatever maps the two have. */
+/** Sends the sender's cluster map and requests the receiver's. It works even if the two nodes have different maps. */
 export interface TellMap {
-  /** The text of the map, for a receiver that has an older one. Empty: the sender only asks. */
+  /** The encoded map, for a receiver that has an older one. Empty if the sender only requests the receiver's map. */
   map: string;
 }
 
-/** One step of Paxos among the deciders of a map, about the map after it. Served whatever maps the two have. */
+/**
+ * One Paxos step in which the voters of a map decide on the next map. It works even if the two nodes have different
+ * maps.
+ */
 export interface VoteOnMap {
-  /** The number of the map that is voted on: that of the receiver's map and one, or that of a map which recovers the cluster. */
+  /** The version of the proposed map. It is the receiver's version plus one, unless the map recovers the cluster. */
   number: number;
-  /** The sender's ballot. No two senders ever use the same. */
+  /** The sender's ballot. Two senders never use the same ballot. */
   ballot: number;
-  /** The text of the map to accept. Empty: asks for the promise to accept nothing under a smaller ballot. */
+  /** The encoded map to accept. If it's empty, the sender requests a promise to accept nothing with a lower ballot. */
   map: string;
 }
 
-/** Asks what a node has still to do before the cluster can go on to the next step of a change. */
+/** Asks which work a node must finish before the membership change can move to its next phase. */
 export interface ReadChange {
 }
 
-/** Asks for records of a partition as they are stored, in the order of their keys. */
+/** Requests the stored records of a partition, in key order. */
 export interface ReadRange {
   /** The partition. */
   partition: number;
-  /** Begin behind this record key. Empty: at the first. */
+  /** Starts after this record key. If it's empty, starts at the first key. */
   after: Uint8Array;
-  /** End with the record that reaches this size, in bytes. At most 4 MiB. */
+  /** Stops after the record that makes the reply reach this many bytes, up to 4 MiB. */
   bytesMax: number;
 }
 
-/** Asks an owner of linearizable keys: one step of Paxos. Promises are made for a partition, and records are agreed on for each key. */
+/** One Paxos step for an acceptor of linearizable keys. Promises apply to a partition, and records are accepted per key. */
 export interface AskOwner {
-  /** What to do. Required. */
+  /** The step to execute. Required. */
   step: AskOwner_Step;
-  /** The replica id of the store that is asked. Any other store does nothing. */
+  /** The replica ID of the intended store. Any other store ignores the request. */
   store: number;
   /** The encoded (bucket, key). */
   key: Uint8Array;
-  /** The round of the leader who asks. 0: a reader does. */
+  /** The leader's ballot, or 0 if the sender is a reader. */
   round: number;
   /** The record in its canonical encoding. */
   record: Uint8Array;
-  /** Show no more than the stamp of the record. */
+  /** Returns only the record's version. */
   stampOnly: boolean;
-  /** The damage that the leader had been told of before it wrote the record: see OwnerAnswer.damage. 0: none. */
+  /** The corruption that the leader knew about before it wrote the record, or 0 for none. See OwnerAnswer.damage. */
   mends: number;
-  /** Of the deletion. */
+  /** The version of the tombstone. */
   stamp: number;
-  /** Of the deletion. */
+  /** The revision of the tombstone. */
   revision: number;
-  /** N of the buckets. */
+  /** The replication factor of the buckets. */
   replication: number;
   /** The partition. */
   partition: number;
-  /** The replica id of the leader's store. */
+  /** The replica ID of the leader's store. */
   leaderStore: number;
-  /** Hello.generation of the leader's process. */
+  /** The Hello.generation of the leader's process. */
   leaderProcess: number;
 }
 
-/** What the owner is to do. Fields that are not named here are 0 or empty. */
+/** The step to execute. Fields that a step doesn't mention are 0 or empty. */
 export const AskOwner_Step = {
   /** STEP_UNSPECIFIED - Never sent. */
   STEP_UNSPECIFIED: 0,
-  /** STEP_PROMISE - Promise `round` to the leader, for the keys of `partition` in buckets with `replication` copies. */
+  /**
+   * STEP_PROMISE - Promises the ballot `round` to the leader, for the keys of `partition` in buckets whose replication factor is
+   * `replication`.
+   */
   STEP_PROMISE: 1,
-  /** STEP_SHOW - Show the record of `key`. */
+  /** STEP_SHOW - Returns the record of `key`. */
   STEP_SHOW: 2,
-  /** STEP_STORE - Store `record` under `key`. Its stamp has the round. */
+  /** STEP_STORE - Stores `record` under `key`. The record's version contains the ballot. */
   STEP_STORE: 3,
-  /** STEP_REMOVE - Forget the deletion of `key` with `stamp`, and remember `revision`. */
+  /** STEP_REMOVE - Removes the tombstone of `key` that has the version `stamp`, and remembers its `revision`. */
   STEP_REMOVE: 4,
   UNRECOGNIZED: -1,
 } as const;
@@ -505,17 +517,17 @@ export function askOwner_StepToJSON(object: AskOwner_Step): string {
   }
 }
 
-/** Has the receiver do something as the leader of a linearizable key, if it leads or may take the lead. */
+/** Asks the receiver to act as the leader of a linearizable key, if it is the leader or can become the leader. */
 export interface LeadKey {
-  /** An encoded kindred.v1.Operation. Empty: see `key`. */
+  /** An encoded kindred.v1.Operation. If it's empty, `key` is set instead. */
   operation: Uint8Array;
-  /** The encoded (bucket, key) of a key that some owner lacks, or has damaged: write it again. */
+  /** The encoded (bucket, key) of a key to write again, because its record is missing or corrupt on a replica. */
   key: Uint8Array;
-  /** The round of the leader that the sender takes for dead. 0: of none. */
+  /** The ballot of a leader that the sender considers dead, or 0 for none. */
   replaces: number;
-  /** The sender cannot reach the leader: the receiver passes this on. */
+  /** True if the sender can't reach the leader, so the receiver should forward the request. */
   relay: boolean;
-  /** The replica id of the store whose record is damaged. 0: none. */
+  /** The replica ID of the store whose record is corrupt, or 0 for none. */
   damagedStore: number;
   /** See OwnerAnswer.damage. */
   damage: number;
@@ -523,100 +535,106 @@ export interface LeadKey {
 
 /** The reply to one ReplicaCall. */
 export interface ReplicaReply {
-  /** Which call: its ReplicaCall.id. */
+  /** The ReplicaCall.id of the call. */
   id: number;
-  /** The result, by kind of call, or the failure. */
+  /** The result of the call, or its error. */
   reply:
     | //
-    /** Of ReadRecord. */
+    /** The reply to ReadRecord. */
     { $case: "stored"; value: StoredRecord }
     | //
-    /** Of MergeRecord. */
+    /** The reply to MergeRecord. */
     { $case: "merged"; value: MergeResult }
     | //
-    /** Of ForwardedOperation: an encoded kindred.v1.OperationResult. */
+    /** The reply to ForwardedOperation, as an encoded kindred.v1.OperationResult. */
     { $case: "operationResult"; value: Uint8Array }
     | //
     /** The call failed. */
     { $case: "error"; value: ReplicaError }
     | //
-    /** Of FindWrite. */
+    /** The reply to FindWrite. */
     { $case: "found"; value: FoundWrite }
     | //
-    /** Of KeepHint. */
+    /** The reply to KeepHint. */
     { $case: "hintKept"; value: HintKept }
     | //
-    /** Of ReadTree. */
+    /** The reply to ReadTree. */
     { $case: "treeHashes"; value: TreeHashes }
     | //
-    /** Of ListLeaf. */
+    /** The reply to ListLeaf. */
     { $case: "leafEntries"; value: LeafEntries }
     | //
-    /** Of EndComparison. */
+    /** The reply to EndComparison. */
     { $case: "comparisonEnded"; value: ComparisonEnded }
     | //
-    /** Of TellMap. */
+    /** The reply to TellMap. */
     { $case: "toldMap"; value: ToldMap }
     | //
-    /** Of VoteOnMap. */
+    /** The reply to VoteOnMap. */
     { $case: "mapVote"; value: MapVote }
     | //
-    /** Of ReadChange. */
+    /** The reply to ReadChange. */
     { $case: "changeProgress"; value: ChangeProgress }
     | //
-    /** Of ReadRange. */
+    /** The reply to ReadRange. */
     { $case: "recordRange"; value: RecordRange }
     | //
-    /** Of AskOwner. */
+    /** The reply to AskOwner. */
     { $case: "ownerAnswer"; value: OwnerAnswer }
     | //
-    /** Of LeadKey. */
+    /** The reply to LeadKey. */
     { $case: "keyLed"; value: KeyLed }
     | //
-    /** Of ScanPartition. */
+    /** The reply to ScanPartition. */
     { $case: "scannedPartition"; value: ScannedPartition }
     | //
-    /** Of FollowChanges. */
+    /** The reply to FollowChanges. */
     { $case: "followedChanges"; value: FollowedChanges }
     | undefined;
 }
 
 /**
- * Follows the changes of some records, for a client that watches them through another node. The node that asks keeps where it is; the home that
- * answers keeps nothing.
+ * Follows changes to a range of records, for a client that watches them through another node. The requesting node
+ * tracks the position, and the replica keeps no state.
  */
 export interface FollowChanges {
   /** The step. */
   step: FollowChanges_Step;
-  /** The first record key that is watched. */
+  /** The first watched record key. */
   from: Uint8Array;
-  /** The record key behind the last one that is watched. Empty: only `from` is. */
+  /** The exclusive end of the watched range. If it's empty, only `from` is watched. */
   to: Uint8Array;
-  /** The nodes that the watch follows. Of each partition the home tells only if it is the first of them that owns it. */
+  /**
+   * The nodes that the watch follows. A replica reports a partition only if it's the first of these nodes to store that
+   * partition.
+   */
   homes: string[];
-  /** The name of the home's log, as it was told. Not with BEGIN. */
+  /** The ID of the replica's change log, as returned earlier. Not set for BEGIN. */
   log: number;
-  /** How far the watch has come in the log. */
+  /** The watch's position in the log. */
   position: number;
-  /** The time that the home may wait, in milliseconds: at most 10,000. */
+  /** The time that the replica may wait, up to 10,000 milliseconds. */
   waitMs: number;
-  /** With LIST: the partition to go on in. */
+  /** For LIST, the partition in which to continue. */
   partition: number;
-  /** With LIST: the last record key that was told of the partition. Empty: none. */
+  /** For LIST, the last record key that was returned from the partition. Empty for none. */
   after: Uint8Array;
 }
 
-/** What the home is to do. */
+/** The step that the replica executes. */
 export const FollowChanges_Step = {
   /** STEP_UNSPECIFIED - Never sent. */
   STEP_UNSPECIFIED: 0,
-  /** STEP_BEGIN - Tell the name of its log, and where it ends. */
+  /** STEP_BEGIN - Returns the ID and the end of the replica's change log. */
   STEP_BEGIN: 1,
-  /** STEP_READ - Tell the records that have changed behind `position`. Waits for the first change, for at most `wait_ms`. */
+  /** STEP_READ - Returns the records that changed after `position`. Waits up to `wait_ms` for the first change. */
   STEP_READ: 2,
-  /** STEP_SETTLE - Have enough other homes hold all changes up to `position` for every read at QUORUM to show them. Waits likewise. */
+  /**
+   * STEP_SETTLE - Waits up to `wait_ms` until enough other replicas have all changes through `position` that every QUORUM read
+   * returns them.
+   */
   STEP_SETTLE: 3,
-  /** STEP_LIST - Tell the records that it holds from `partition` and `after` on. */
+  /** STEP_LIST - Returns the stored records, starting from `partition` and `after`. */
   STEP_LIST: 4,
   UNRECOGNIZED: -1,
 } as const;
@@ -674,71 +692,80 @@ export function followChanges_StepToJSON(object: FollowChanges_Step): string {
   }
 }
 
-/** What has changed, or is there. */
+/** The changed or listed records. */
 export interface FollowedChanges {
-  /** The home has another log, or its log does not reach back to the position. The other fields are not set. */
+  /**
+   * True if the replica has a different log, or its log doesn't reach back to the position. The other fields are then
+   * unset.
+   */
   lost: boolean;
-  /** The name of the log. No other log of this store has it. */
+  /** The ID of the log, which is unique within this store. */
   log: number;
-  /** With BEGIN and READ: how far the watch has come. */
+  /** For BEGIN and READ, the watch's new position. */
   position: number;
-  /** The records, each once, as they are on the disk. An empty record: there is none any more, or its bucket is linearizable. */
+  /**
+   * The records as they are on disk, each listed once. An empty record means that it was removed or that its bucket is
+   * linearizable.
+   */
   entries: RangeEntry[];
-  /** Whoever has come to `position` knows all that any home of the partitions held at this time: microseconds since 1970. 0: not known. */
+  /** A watch at `position` has seen everything that any replica of the partitions had at this time. 0 if unknown. */
   knownUntil: number;
-  /** With SETTLE: they hold them. With LIST: these were the last records. */
+  /** For SETTLE, true if enough replicas have the changes. For LIST, true if these were the last records. */
   done: boolean;
-  /** With LIST: where to go on. */
+  /** For LIST, the partition in which to continue. */
   partition: number;
-  /** With LIST: likewise. */
+  /** For LIST, the record key after which to continue. */
   after: Uint8Array;
-  /** With READ: whoever has come to `position` also knows all that other homes held up to these positions of their logs. */
+  /**
+   * For READ, positions in the logs of other replicas. A watch at `position` has also seen all changes up to these
+   * positions.
+   */
   others: LogPlace[];
-  /** The end of the log when the records were read. They may contain all changes up to there. */
+  /** The end of the log when the records were read. The records may reflect all changes up to this position. */
   end: number;
 }
 
-/** A position in a node's log of changes. */
+/** A position in a node's change log. */
 export interface LogPlace {
   /** The node. */
   node: string;
-  /** The name of its log. */
+  /** The ID of the node's log. */
   log: number;
   /** The position. */
   position: number;
 }
 
-/** What an owner of linearizable keys answers. All that it says is on stable storage. */
+/** An acceptor's response to a Paxos step. Everything that it reports is on stable storage. */
 export interface OwnerAnswer {
-  /** Whether the owner did what it was asked. */
+  /** Whether the acceptor executed the step. */
   kind: OwnerAnswer_Kind;
-  /** The stamp of its record. 0: it has none. */
+  /** The version of the acceptor's record, or 0 if it has none. */
   stamp: number;
-  /** The record in its canonical encoding. Empty: there is none, or only the stamp was asked for. */
+  /** The record in its canonical encoding. Empty if there is none, or if only the version was requested. */
   record: Uint8Array;
-  /** The greatest revision of the deletions that it has forgotten in the partition. */
+  /** The greatest revision among the tombstones that the acceptor has removed from the partition. */
   floor: number;
-  /** The round that it has promised. */
+  /** The ballot that the acceptor has promised. */
   round: number;
-  /** To whom, as in AskOwner. 0: not known. */
+  /** The store of the leader that received the promise, or 0 if unknown. See AskOwner. */
   leaderStore: number;
-  /** See AskOwner. */
+  /** The process of that leader. See AskOwner. */
   leaderProcess: number;
-  /** Names this event of damage for ever. */
+  /** A permanent, unique ID for this occurrence of corruption. */
   damage: number;
 }
 
-/** Whether the owner did what it was asked. */
+/** Whether the acceptor executed the step. */
 export const OwnerAnswer_Kind = {
   /** KIND_UNSPECIFIED - Never sent. */
   KIND_UNSPECIFIED: 0,
-  /** KIND_DONE - It did. */
+  /** KIND_DONE - The acceptor executed the step. */
   KIND_DONE: 1,
-  /** KIND_REFUSED - It has promised `round`, which is greater than that of the call. */
+  /** KIND_REFUSED - The acceptor has promised `round`, which is greater than the request's ballot. */
   KIND_REFUSED: 2,
-  /** KIND_DAMAGED - It cannot say what it held of the key. It has promised the round of the call. */
+  /** KIND_DAMAGED - The acceptor's record of the key is corrupt. It has promised the request's ballot. */
   KIND_DAMAGED: 3,
-  /** KIND_OTHER_STORE - It has another store than the one that was asked. */
+  /** KIND_OTHER_STORE - The acceptor has a different store than the request named. */
   KIND_OTHER_STORE: 4,
   UNRECOGNIZED: -1,
 } as const;
@@ -796,76 +823,79 @@ export function ownerAnswer_KindToJSON(object: OwnerAnswer_Kind): string {
   }
 }
 
-/** What became of LeadKey. */
+/** The result of LeadKey. */
 export interface KeyLed {
-  /** Whether the receiver led the key, and did it. False: nothing was done. */
+  /** Whether the receiver executed the request as the leader. If false, nothing was done. */
   led: boolean;
   /** An encoded kindred.v1.OperationResult. */
   result: Uint8Array;
-  /** Who leads, as far as the receiver knows: a node id. Empty: nobody. */
+  /** The node ID of the leader, as far as the receiver knows. Empty if it knows of no leader. */
   leader: string;
-  /** In this round. 0: not known. */
+  /** That leader's ballot, or 0 if unknown. */
   round: number;
 }
 
-/** The cluster map of the answering node. */
+/** The cluster map of the responding node. */
 export interface ToldMap {
-  /** Its text. */
+  /** The encoded map. */
   map: string;
 }
 
-/** A vote on the next cluster map. What it says is on stable storage. */
+/** A vote on the next cluster map. Everything that it reports is on stable storage. */
 export interface MapVote {
-  /** Whether the node has promised, or accepted, what it was asked for. */
+  /** Whether the node made the requested promise or accepted the proposed map. */
   granted: boolean;
-  /** The replica id of the node's data store, which is what votes. */
+  /** The replica ID of the node's store. A vote belongs to a store, not to a node. */
   store: number;
-  /** The greatest ballot that it has promised for this number. */
+  /** The greatest ballot that the node has promised for this map version. */
   promised: number;
-  /** The ballot of the map that it has accepted for this number. 0: none. */
+  /** The ballot of the map that the node has accepted for this version, or 0 for none. */
   acceptedBallot: number;
-  /** The text of that map. */
+  /** The accepted map, encoded. */
   accepted: string;
-  /** The text of the node's own map, if that has the number that was voted on or a greater one. Else empty. */
+  /** The node's current map, encoded, if its version is at least the proposed one. Otherwise empty. */
   map: string;
 }
 
-/** What a node has to do in a change of owners. */
+/** A node's progress in a membership change. */
 export interface ChangeProgress {
-  /** The number of the map that it serves by: what follows is about the step of that map. */
+  /** The version of the node's cluster map. The other fields refer to the phase of that map. */
   number: number;
-  /** The replica id of its data store. */
+  /** The replica ID of the node's store. */
   store: number;
-  /** Whether it has done its part. */
+  /** Whether the node has finished its work for this phase. */
   done: boolean;
-  /** What it waits for, in a sentence for people. Empty when it is done. */
+  /** A human-readable sentence about what the node is waiting for. Empty when it's done. */
   waitsFor: string;
-  /** Partitions that it has to copy or to hand over, and how many of them it has. */
+  /** The number of partitions that the node has to copy or transfer. */
   partitions: number;
-  /** Those of them that are done. */
+  /** The number of those partitions that are done. */
   partitionsDone: number;
-  /** Records that it has copied or handed over in this change. */
+  /** The number of records that the node has copied or transferred in this change. */
   records: number;
-  /** And their bytes. */
+  /** The size of those records in bytes. */
   bytes: number;
-  /** Free bytes on the disk of its data directory. 0: not known. */
+  /** The free space on the data directory's disk in bytes, or 0 if unknown. */
   diskFree: number;
   /**
-   * Said under the last step: of the epochs that its store has given to writes, the newest before all that are in hints which it still
-   * keeps. Counted through all ids of the store. 0: not known.
+   * The store's newest epoch that is older than every epoch in its pending hints, counted across all IDs of the store.
+   * Set only in the last phase. 0 if unknown.
    */
   settledEpoch: number;
-  /** It holds nothing of the buckets that maps up to this number have deleted. */
+  /** The node has no data left from buckets that were deleted by maps up to this version. */
   droppedUpTo: number;
-  /** Under this map its store was compared with all other owners of its linearizable keys: it may take the place of a lost one. */
+  /**
+   * True if, under this map, the store has completed anti-entropy with all other replicas of its linearizable keys. It
+   * can then replace a lost store as a voter.
+   */
   isLevel?: boolean | undefined;
 }
 
 /** Records of a partition. */
 export interface RecordRange {
-  /** In ascending order of record keys. */
+  /** The records, in ascending key order. */
   entries: RangeEntry[];
-  /** Whether there are more behind the last. */
+  /** Whether more records follow. */
   more: boolean;
 }
 
@@ -877,31 +907,31 @@ export interface RangeEntry {
   record: Uint8Array;
 }
 
-/** What became of a hint. */
+/** The result of KeepHint. */
 export interface HintKept {
-  /** Whether it is on stable storage. False: the bound on hints is met, nothing was stored. */
+  /** Whether the hint is on stable storage. If false, the hint limit was reached and nothing was stored. */
   stored: boolean;
 }
 
 /** Hashes of tree nodes. */
 export interface TreeHashes {
-  /** Whether the trees are complete: while they are read from the disk they are not, and nothing can be compared. */
+  /** Whether the trees are complete. They can't be compared while the node is still building them from disk. */
   ready: boolean;
-  /** 8 bytes for each tree node, the children of each parent one after another, in order. */
+  /** An 8-byte hash for each tree node, ordered by parent and then by child. */
   hashes: Uint8Array;
-  /** The name of the node's log of changes. Unset: it keeps none. Only at level 0, as the next one. */
+  /** The ID of the node's change log, if it keeps one. This field and the next are set only for level 0. */
   log?:
     | number
     | undefined;
-  /** All changes up to this position of the log were on its disk before it looked at its trees. */
+  /** All changes up to this log position were on disk before the node read its trees. */
   logPosition?: number | undefined;
 }
 
-/** What leaves stand for. */
+/** The keys under the requested leaves. */
 export interface LeafEntries {
-  /** In ascending order of record keys. */
+  /** The entries, in ascending key order. */
   entries: LeafEntry[];
-  /** Whether there are more behind the last. */
+  /** Whether more entries follow. */
   more: boolean;
 }
 
@@ -909,125 +939,131 @@ export interface LeafEntries {
 export interface LeafEntry {
   /** The encoded (bucket, key). */
   key: Uint8Array;
-  /** The digest of its record. Empty: the record is damaged. */
+  /** The digest of the key's record. Empty if the record is corrupt. */
   digest: Uint8Array;
 }
 
-/** All that was compared is durable. */
+/** Confirms that everything in the anti-entropy exchange is durable. */
 export interface ComparisonEnded {
-  /** The mark that the replica's store holds on stable storage after that. */
+  /** The watermark that the replica's store has on stable storage afterward. */
   storedMark: number;
-  /** What the replica has collected, by partition. Told only while the owners of partitions change. */
+  /** The tombstones that the replica has garbage-collected, by partition. Sent only during a membership change. */
   collected: CollectedPartition[];
-  /** The fences behind which it did. Told to nodes that are to own partitions of the replica. */
+  /** The fences that protect those collections. Sent to nodes that are gaining partitions from the replica. */
   fences: StoreFence[];
-  /** Whose writes the replica's store makes: the replica id in its dots. 0: an earlier release, which does not say. */
+  /** The replica ID in the dots that the store assigns. Older releases send 0. */
   replica: number;
-  /** The newest epoch that the store has opened under that id, for any key. 0: none. */
+  /** The newest epoch that the store has opened under that ID, for any key, or 0 for none. */
   newestEpoch: number;
-  /** Whether the replica keeps hints for anybody. */
+  /** Whether the replica has pending hints for any node. */
   keepsHints: boolean;
   /**
-   * What the replica has promised for linearizable keys, by partition. Told to nodes that are to own partitions of the replica, or have a
-   * new store.
+   * The replica's Paxos promises for linearizable keys, by partition. Sent to nodes that are gaining partitions from
+   * the replica or have a new store.
    */
   promises: ToldPromise[];
 }
 
-/** What an owner has promised for the linearizable keys of a partition. */
+/** An acceptor's promise for the linearizable keys of a partition. */
 export interface ToldPromise {
   /** The partition. */
   partition: number;
-  /** As in OwnerAnswer, and the next three. */
+  /** The promised ballot. See OwnerAnswer. */
   round: number;
-  /** To whom. */
+  /** The leader's store. See OwnerAnswer. */
   leaderStore: number;
-  /** To whom. */
+  /** The leader's process. See OwnerAnswer. */
   leaderProcess: number;
-  /** See OwnerAnswer. */
+  /** The revision floor. See OwnerAnswer. */
   floor: number;
 }
 
-/** An earlier state of a store than this one may hold what was deleted and forgotten, and is not listened to. */
+/**
+ * The oldest state of a store that peers accept. An earlier state may contain values whose tombstones were
+ * garbage-collected.
+ */
 export interface StoreFence {
-  /** The node that has the store, or had it. */
+  /** The node that has or had the store. */
   nodeId: string;
-  /** The replica id of the store. */
+  /** The replica ID of the store. */
   replicaId: number;
-  /** The mark that the store held on stable storage. */
+  /** The watermark that the store had on stable storage. */
   mark: number;
-  /** Hello.generation of the process that told the mark. 0: the store has no process any more. */
+  /** The Hello.generation of the process that reported the watermark, or 0 if the store no longer has a process. */
   generation: number;
-  /** Hello.opened_at_mark of that process. */
+  /** The Hello.opened_at_mark of that process. */
   openedAtMark: number;
 }
 
-/** Deletions of a partition that a replica has forgotten. */
+/** The tombstones that a replica has garbage-collected from a partition. */
 export interface CollectedPartition {
   /** The partition. */
   partition: number;
-  /** None of them died after this time of the hybrid clock, in microseconds since 1970. */
+  /** The hybrid clock time of the latest of those deletions. */
   diedAt: number;
 }
 
-/** What the replica holds for a key. */
+/** The replica's record of a key. */
 export interface StoredRecord {
-  /** The record in its canonical encoding. Empty if nothing is held, or only the digest was asked for. */
+  /** The record in its canonical encoding. Empty if there is none, or if only the digest was requested. */
   record: Uint8Array;
-  /** The digest of the record: equal records have equal digests. Empty if nothing is held. */
+  /** The digest of the record. Equal records have equal digests. Empty if there is no record. */
   digest: Uint8Array;
-  /** Whether anything is held. */
+  /** Whether the replica has a record. */
   found: boolean;
 }
 
-/** A record was merged. */
+/** The result of MergeRecord. */
 export interface MergeResult {
-  /** Whether it brought anything new. */
+  /** Whether the merge changed the stored record. */
   changed: boolean;
-  /** Whether the stored record was forced to disk before this reply. */
+  /** Whether the stored record was synced to disk before this reply. */
   synced: boolean;
   /**
-   * With ORIGIN_READ_REPAIR: what the replica holds now, if it knew that a request in the record it was sent has been replaced. Else
-   * unset.
+   * For ORIGIN_READ_REPAIR, the replica's current record, if the replica knew that a write in the received record has
+   * been superseded. Otherwise unset.
    */
   record?: Uint8Array | undefined;
 }
 
-/** Whether a write was found. */
+/** The result of FindWrite. */
 export interface FoundWrite {
-  /** Whether a version with the request id is held. */
+  /** Whether the replica has a version with the request ID. */
   found: boolean;
-  /** The name of that version. Unset if not found. */
+  /** The dot of that version. Unset if there is none. */
   dot: Dot | undefined;
 }
 
-/** Why a call failed. Nothing was changed, except that STORAGE_FAILED leaves open whether a merge was. */
+/**
+ * The reason that a call failed. Nothing was changed, except that after STORAGE_FAILED it's unknown whether a merge was
+ * applied.
+ */
 export interface ReplicaError {
-  /** Which class of failure. */
+  /** The kind of failure. */
   kind: ReplicaError_Kind;
-  /** The failure in one sentence, for people. */
+  /** A human-readable description of the failure. */
   message: string;
-  /** The layout of the replica. Set with WRONG_LAYOUT. */
+  /** The version of the replica's cluster map. Set for WRONG_LAYOUT. */
   layoutVersion: number;
 }
 
-/** What class of failure. */
+/** The kind of failure. */
 export const ReplicaError_Kind = {
   /** KIND_UNSPECIFIED - Never sent. */
   KIND_UNSPECIFIED: 0,
-  /** KIND_WRONG_LAYOUT - The sender placed the key by another layout than the replica's. */
+  /** KIND_WRONG_LAYOUT - The sender placed the key with a different cluster map than the replica's. */
   KIND_WRONG_LAYOUT: 1,
   /** KIND_OVERLOADED - The replica's queue is full. */
   KIND_OVERLOADED: 2,
   /** KIND_STORAGE_FAILED - The disk failed, or is full. */
   KIND_STORAGE_FAILED: 3,
-  /** KIND_EXPIRED - The deadline passed while the call waited. */
+  /** KIND_EXPIRED - The deadline passed while the call was waiting. */
   KIND_EXPIRED: 4,
-  /** KIND_RECORD_DAMAGED - The stored record failed its checksum. The replica needs to be sent a good one. */
+  /** KIND_RECORD_DAMAGED - The stored record failed its checksum. The replica needs an intact copy. */
   KIND_RECORD_DAMAGED: 5,
-  /** KIND_INVALID - The call makes no sense: no such bucket, a record that does not decode, a limit exceeded. */
+  /** KIND_INVALID - The call is invalid. For example, the bucket doesn't exist, the record can't be decoded, or a limit is exceeded. */
   KIND_INVALID: 6,
-  /** KIND_OUTDATED - The record may be older than deletions that the replica has collected. */
+  /** KIND_OUTDATED - The record may be older than tombstones that the replica has garbage-collected. */
   KIND_OUTDATED: 7,
   UNRECOGNIZED: -1,
 } as const;
@@ -1103,150 +1139,150 @@ export function replicaError_KindToJSON(object: ReplicaError_Kind): string {
   }
 }
 
-/** A sign of life. */
+/** A heartbeat. */
 export interface HeartbeatRequest {
-  /** Counts the heartbeats of this stream, from 1. */
+  /** The number of this heartbeat on the stream, starting from 1. */
   sequence: number;
-  /** The sender's hybrid logical clock: microseconds since 1970, below 2^53. */
+  /** The sender's hybrid logical clock. */
   sentAt: number;
-  /** Who is calling. In the first frame of a stream only. */
+  /** Identifies the caller. Set only in the first frame of a stream. */
   hello:
     | Hello
     | undefined;
-  /** The time mark that the sender's data store holds on stable storage. It only grows. 0: not known. */
+  /** The watermark that the sender's store has on stable storage, or 0 if unknown. */
   storedMark: number;
-  /** Asks the receiver to ask these nodes for a sign of life, for the sender: node ids, at most 16. */
+  /** The IDs of up to 16 nodes that the receiver should probe on the sender's behalf. */
   probe: string[];
 }
 
-/** The answer to a sign of life. */
+/** The response to a heartbeat. */
 export interface HeartbeatResponse {
-  /** Of the heartbeat that is answered. */
+  /** The sequence number of the heartbeat. */
   sequence: number;
-  /** The answering node's hybrid logical clock: microseconds since 1970, below 2^53. */
+  /** The responding node's hybrid logical clock. */
   answeredAt: number;
-  /** The answer to HeartbeatRequest.hello. In the first frame of a stream only. */
+  /** The response to HeartbeatRequest.hello. Set only in the first frame of a stream. */
   hello:
     | HelloReply
     | undefined;
-  /** The time mark that the answering node's data store holds on stable storage. It only grows. 0: not known. */
+  /** The watermark that the responding node's store has on stable storage, or 0 if unknown. */
   storedMark: number;
-  /** What became of probes that were asked for before. May come in a response of its own, with sequence 0. */
+  /** The results of earlier probe requests. They may arrive in a separate response with sequence 0. */
   probed: ProbeResult[];
   /**
-   * The answering node's wall clock: microseconds since 1970, below 2^53. The hybrid clock of answered_at stays ahead after a
-   * wall clock that was ahead has been set right. 0: a release that does not say.
+   * The responding node's wall clock, or 0 from an older release. Unlike the hybrid clock in `answered_at`, it moves
+   * back when a clock that was ahead is corrected.
    */
   wallClock: number;
 }
 
-/** What became of a probe for another node. */
+/** The result of an indirect probe. */
 export interface ProbeResult {
-  /** Of which node. */
+  /** The node that was probed. */
   nodeId: string;
-  /** Whether the node gave a sign of life to the answering node after the probe was asked for. */
+  /** Whether that node sent a heartbeat to the prober after the probe was requested. */
   reachable: boolean;
 }
 
-/** What the sender knows, in brief, or what the receiver asked for. */
+/** A summary of the sender's state, or the entries that the receiver requested. */
 export interface GossipRequest {
-  /** Who is calling. In the first frame of a stream only. */
+  /** Identifies the caller. Set only in the first frame of a stream. */
   hello:
     | Hello
     | undefined;
-  /** How far the sender knows its members. */
+  /** The newest version that the sender has for each member. */
   digests:
     | Digests
     | undefined;
-  /** What the receiver lacks, by its last answer. */
+  /** The entries that the receiver lacks, according to its last response. */
   deltas: Deltas | undefined;
 }
 
-/** The answer to GossipRequest.digests. */
+/** The response to GossipRequest.digests. */
 export interface GossipResponse {
-  /** The answer to GossipRequest.hello. In the first frame of a stream only. */
+  /** The response to GossipRequest.hello. Set only in the first frame of a stream. */
   hello:
     | HelloReply
     | undefined;
-  /** What the sender of the digests lacks. */
+  /** The entries that the sender of the digests lacks. */
   deltas:
     | Deltas
     | undefined;
-  /** What the answering node lacks: how far it knows the members of which the other knows more. */
+  /** The responding node's digests of the members for which the other node has newer entries. */
   wanted: Digests | undefined;
 }
 
-/** How far members are known. */
+/** A summary of a node's information about the members. */
 export interface Digests {
-  /** One for each member, or for as many as fit the message. */
+  /** One digest for each member, or as many as fit in the message. */
   members: MemberDigest[];
 }
 
-/** How far one member is known. */
+/** A summary of a node's information about one member. */
 export interface MemberDigest {
-  /** Its node id. */
+  /** The member's node ID. */
   nodeId: string;
-  /** Of its process: Hello.generation. Grows with every start. 0: nothing is known. */
+  /** The Hello.generation of the member's process, which increases with every start. 0 if the member is unknown. */
   generation: number;
-  /** The newest entry that is known. 0: none. */
+  /** The version of the newest known entry, or 0 for none. */
   version: number;
 }
 
 /** Entries of several members. */
 export interface Deltas {
-  /** One for each member that has news. */
+  /** One delta for each member that has new entries. */
   members: MemberDelta[];
 }
 
-/** News of one member: all its entries above the version asked for, oldest first, or as many of them as fit. */
+/** A member's entries after the requested version, oldest first, or as many of them as fit. */
 export interface MemberDelta {
-  /** Its node id. */
+  /** The member's node ID. */
   nodeId: string;
-  /** Of its process. */
+  /** The generation of the member's process. */
   generation: number;
-  /** In ascending order of versions, without a gap from the version that was asked for. */
+  /** The entries in ascending version order, continuing from the requested version without gaps. */
   entries: StateEntry[];
 }
 
-/** One thing that a member says of itself. Only the member writes it. */
+/** One piece of a member's state. Only that member writes it. */
 export interface StateEntry {
-  /** What it is: "address", "zone", "load", "version", "layout", "verdicts" and others. At most 64 bytes. */
+  /** The name of the entry, such as "address", "zone", "load", "version", "layout" or "verdicts", up to 64 bytes. */
   key: string;
-  /** At most 4 KiB. */
+  /** The value, up to 4 KiB. */
   value: Uint8Array;
-  /** Grows with every entry that the member writes. */
+  /** A number that increases with every entry that the member writes. */
   version: number;
 }
 
-/** Asks a home of a partition for its records in a range of record keys, in their order, as they lie on its disk. */
+/** Requests the records in a key range from a replica of a partition, in key order and as they are on disk. */
 export interface ScanPartition {
-  /** Of the buckets with this many replicas. */
+  /** The owner class of the buckets. See ReadTree. */
   replication: number;
   /** The partition. */
   partition: number;
   /** The first record key of the range. */
   from: Uint8Array;
-  /** The first record key behind the range. Empty: list nothing, and tell only the hash. */
+  /** The exclusive end of the range. If it's empty, the replica returns only the hash. */
   to: Uint8Array;
-  /** What to tell. */
+  /** The content to return. */
   content: ScanPartition_Content;
-  /** List also records that have no value any more: deletions. */
+  /** Includes tombstones. */
   withDeleted: boolean;
-  /** At most so many records: 1 to 1,024. */
+  /** The maximum number of records, from 1 to 1,024. */
   recordsMax: number;
-  /** Begin with the last record of the range. */
+  /** Starts with the last record of the range. */
   reverse: boolean;
-  /** Further partitions, ascending, of which the same is asked. `records_max` is for all together. */
+  /** More partitions to scan in the same way, in ascending order. `records_max` applies to all of them together. */
   further: number[];
 }
 
-/** What to tell of each record besides its key. */
+/** The content to return for each record, in addition to its key. */
 export const ScanPartition_Content = {
-  /** CONTENT_UNSPECIFIED - Nothing. */
+  /** CONTENT_UNSPECIFIED - No content. */
   CONTENT_UNSPECIFIED: 0,
-  /** CONTENT_DIGESTS - Its digest. */
+  /** CONTENT_DIGESTS - The record's digest. */
   CONTENT_DIGESTS: 1,
-  /** CONTENT_RECORDS - The record. */
+  /** CONTENT_RECORDS - The whole record. */
   CONTENT_RECORDS: 2,
   UNRECOGNIZED: -1,
 } as const;
@@ -1294,18 +1330,18 @@ export function scanPartition_ContentToJSON(object: ScanPartition_Content): stri
 
 /** Records of a partition. */
 export interface ScannedPartition {
-  /** In the order of their keys: ascending, or descending with `reverse`. */
+  /** The records in ascending key order, or in descending order for `reverse`. */
   records: ScannedRecord[];
-  /** The last record key that was looked at, listed or not. Empty: the end of the range was reached. */
+  /** The last record key that was examined, whether or not it was listed. Empty if the end of the range was reached. */
   through: Uint8Array;
   /**
-   * The hash of all that the replica held of the partition when it began to list: equal hashes, equal records. Empty: not known, because
-   * something was on its way to the disk or the tree is being made.
+   * The hash of the replica's whole partition when the scan started. Equal hashes mean equal records. Empty if a write
+   * was being flushed or the tree is still being built.
    */
   hash: Uint8Array;
-  /** As in ScanPartition. A node that does not know of that lists in ascending order, and leaves this out. */
+  /** See ScanPartition. An older release ignores that field, lists in ascending order and omits this one. */
   reverse: boolean;
-  /** The same of the first ones in ScanPartition.further, as many as there was room for. A node that does not know of these answers none. */
+  /** The results for as many partitions of ScanPartition.further as fit. An older release returns none. */
   further: ScannedPartition[];
 }
 
@@ -1313,13 +1349,13 @@ export interface ScannedPartition {
 export interface ScannedRecord {
   /** The encoded (bucket, key). */
   key: Uint8Array;
-  /** The record, if it was asked for. */
+  /** The record, if it was requested. */
   record: Uint8Array;
-  /** Its digest, if that was asked for. */
+  /** The record's digest, if it was requested. */
   digest: Uint8Array;
-  /** A reader would find a value. */
+  /** True if a read would find a value. */
   live: boolean;
-  /** The record fails its checksum, so nothing else is told of it. */
+  /** True if the record failed its checksum. Only the key is set then. */
   damaged: boolean;
 }
 
@@ -9309,8 +9345,8 @@ export const ScannedRecord: MessageFns<ScannedRecord> = {
 };
 
 /**
- * Foreground traffic: one long-lived stream for each direction and peer. A frame carries whatever was
- * queued when the stream could take it; answers come in any order, matched by id.
+ * Carries foreground traffic on one long-lived stream per peer and direction. A frame holds all calls that were queued
+ * when the stream became writable. Replies arrive in any order and are matched by ID.
  */
 export type ReplicaServiceDefinition = typeof ReplicaServiceDefinition;
 export const ReplicaServiceDefinition = {
@@ -9318,7 +9354,7 @@ export const ReplicaServiceDefinition = {
   fullName: "kindred.peer.v1.ReplicaService",
   methods: {
     /**
-     * Carries calls to the answering node's replica. The first frame each way is the greeting.
+     * Sends calls to the receiver's replica. The first frame in each direction is the handshake.
      * buf:lint:ignore RPC_REQUEST_RESPONSE_UNIQUE
      */
     exchange: {
@@ -9334,7 +9370,7 @@ export const ReplicaServiceDefinition = {
 
 export interface ReplicaServiceImplementation<CallContextExt = {}> {
   /**
-   * Carries calls to the answering node's replica. The first frame each way is the greeting.
+   * Sends calls to the receiver's replica. The first frame in each direction is the handshake.
    * buf:lint:ignore RPC_REQUEST_RESPONSE_UNIQUE
    */
   exchange(
@@ -9345,7 +9381,7 @@ export interface ReplicaServiceImplementation<CallContextExt = {}> {
 
 export interface ReplicaServiceClient<CallOptionsExt = {}> {
   /**
-   * Carries calls to the answering node's replica. The first frame each way is the greeting.
+   * Sends calls to the receiver's replica. The first frame in each direction is the handshake.
    * buf:lint:ignore RPC_REQUEST_RESPONSE_UNIQUE
    */
   exchange(
@@ -9355,8 +9391,8 @@ export interface ReplicaServiceClient<CallOptionsExt = {}> {
 }
 
 /**
- * Work that no client waits for: hints, and the comparison of replicas. The same calls on a channel of its own, so that
- * clients never wait behind it.
+ * Carries work that no client waits for, such as hinted handoff and anti-entropy. It has the same calls as
+ * ReplicaService, but uses a separate connection so that it never delays clients.
  */
 export type BackgroundServiceDefinition = typeof BackgroundServiceDefinition;
 export const BackgroundServiceDefinition = {
@@ -9364,7 +9400,7 @@ export const BackgroundServiceDefinition = {
   fullName: "kindred.peer.v1.BackgroundService",
   methods: {
     /**
-     * Carries calls to the answering node's replica. The first frame each way is the greeting.
+     * Sends calls to the receiver's replica. The first frame in each direction is the handshake.
      * buf:lint:ignore RPC_REQUEST_RESPONSE_UNIQUE
      */
     exchange: {
@@ -9380,7 +9416,7 @@ export const BackgroundServiceDefinition = {
 
 export interface BackgroundServiceImplementation<CallContextExt = {}> {
   /**
-   * Carries calls to the answering node's replica. The first frame each way is the greeting.
+   * Sends calls to the receiver's replica. The first frame in each direction is the handshake.
    * buf:lint:ignore RPC_REQUEST_RESPONSE_UNIQUE
    */
   exchange(
@@ -9391,7 +9427,7 @@ export interface BackgroundServiceImplementation<CallContextExt = {}> {
 
 export interface BackgroundServiceClient<CallOptionsExt = {}> {
   /**
-   * Carries calls to the answering node's replica. The first frame each way is the greeting.
+   * Sends calls to the receiver's replica. The first frame in each direction is the handshake.
    * buf:lint:ignore RPC_REQUEST_RESPONSE_UNIQUE
    */
   exchange(
@@ -9400,13 +9436,16 @@ export interface BackgroundServiceClient<CallOptionsExt = {}> {
   ): AsyncIterable<ExchangeResponse>;
 }
 
-/** Tells nodes who is up. On channels of their own, so that it never waits behind data. */
+/** Carries failure detection and gossip. It uses separate connections so that data traffic never delays it. */
 export type MembershipServiceDefinition = typeof MembershipServiceDefinition;
 export const MembershipServiceDefinition = {
   name: "MembershipService",
   fullName: "kindred.peer.v1.MembershipService",
   methods: {
-    /** Carries heartbeats, answered in order, and probes. The first frame each way is the greeting. */
+    /**
+     * Exchanges heartbeats and indirect probes. Responses arrive in order. The first frame in each direction is the
+     * handshake.
+     */
     heartbeat: {
       name: "Heartbeat",
       requestType: HeartbeatRequest as typeof HeartbeatRequest,
@@ -9416,8 +9455,8 @@ export const MembershipServiceDefinition = {
       options: {},
     },
     /**
-     * Carries what nodes know of each other (Scuttlebutt): digests, and the entries that the other side lacks. The first
-     * frame each way is the greeting.
+     * Exchanges node state with the Scuttlebutt protocol: first digests, then the entries that the other side lacks. The
+     * first frame in each direction is the handshake.
      */
     gossip: {
       name: "Gossip",
@@ -9431,14 +9470,17 @@ export const MembershipServiceDefinition = {
 } as const;
 
 export interface MembershipServiceImplementation<CallContextExt = {}> {
-  /** Carries heartbeats, answered in order, and probes. The first frame each way is the greeting. */
+  /**
+   * Exchanges heartbeats and indirect probes. Responses arrive in order. The first frame in each direction is the
+   * handshake.
+   */
   heartbeat(
     request: AsyncIterable<HeartbeatRequest>,
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<HeartbeatResponse>>;
   /**
-   * Carries what nodes know of each other (Scuttlebutt): digests, and the entries that the other side lacks. The first
-   * frame each way is the greeting.
+   * Exchanges node state with the Scuttlebutt protocol: first digests, then the entries that the other side lacks. The
+   * first frame in each direction is the handshake.
    */
   gossip(
     request: AsyncIterable<GossipRequest>,
@@ -9447,14 +9489,17 @@ export interface MembershipServiceImplementation<CallContextExt = {}> {
 }
 
 export interface MembershipServiceClient<CallOptionsExt = {}> {
-  /** Carries heartbeats, answered in order, and probes. The first frame each way is the greeting. */
+  /**
+   * Exchanges heartbeats and indirect probes. Responses arrive in order. The first frame in each direction is the
+   * handshake.
+   */
   heartbeat(
     request: AsyncIterable<DeepPartial<HeartbeatRequest>>,
     options?: CallOptions & CallOptionsExt,
   ): AsyncIterable<HeartbeatResponse>;
   /**
-   * Carries what nodes know of each other (Scuttlebutt): digests, and the entries that the other side lacks. The first
-   * frame each way is the greeting.
+   * Exchanges node state with the Scuttlebutt protocol: first digests, then the entries that the other side lacks. The
+   * first frame in each direction is the handshake.
    */
   gossip(
     request: AsyncIterable<DeepPartial<GossipRequest>>,
@@ -9462,13 +9507,16 @@ export interface MembershipServiceClient<CallOptionsExt = {}> {
   ): AsyncIterable<GossipResponse>;
 }
 
-/** How a node that is no member yet finds the cluster, and waits to be added. */
+/** Lets a new node find the cluster and wait to be added. */
 export type JoiningServiceDefinition = typeof JoiningServiceDefinition;
 export const JoiningServiceDefinition = {
   name: "JoiningService",
   fullName: "kindred.peer.v1.JoiningService",
   methods: {
-    /** Says who waits, and hears the cluster map: at once, and again whenever it changes. Waiting gives no rights. */
+    /**
+     * Announces a waiting node. Returns the cluster map immediately and after every change. Waiting grants no
+     * permissions.
+     */
     wait: {
       name: "Wait",
       requestType: WaitRequest as typeof WaitRequest,
@@ -9481,7 +9529,10 @@ export const JoiningServiceDefinition = {
 } as const;
 
 export interface JoiningServiceImplementation<CallContextExt = {}> {
-  /** Says who waits, and hears the cluster map: at once, and again whenever it changes. Waiting gives no rights. */
+  /**
+   * Announces a waiting node. Returns the cluster map immediately and after every change. Waiting grants no
+   * permissions.
+   */
   wait(
     request: AsyncIterable<WaitRequest>,
     context: CallContext & CallContextExt,
@@ -9489,7 +9540,10 @@ export interface JoiningServiceImplementation<CallContextExt = {}> {
 }
 
 export interface JoiningServiceClient<CallOptionsExt = {}> {
-  /** Says who waits, and hears the cluster map: at once, and again whenever it changes. Waiting gives no rights. */
+  /**
+   * Announces a waiting node. Returns the cluster map immediately and after every change. Waiting grants no
+   * permissions.
+   */
   wait(
     request: AsyncIterable<DeepPartial<WaitRequest>>,
     options?: CallOptions & CallOptionsExt,
