@@ -1,6 +1,7 @@
 /** Measures some loads in turn, some rounds of all of them, so that what disturbs the machine disturbs all alike. */
 
 import { fill, type LoadFigures, type LoadSpec, type LoadTimes, load } from './commands/load.ts';
+import { figureCells, whole } from './report/format.ts';
 import { type LoadMedian, loadMedian } from './report/median.ts';
 import { columnTable } from './report/table.ts';
 import { type ResultKind, type Session, type SystemName, say, systemNames, tell } from './session.ts';
@@ -45,9 +46,7 @@ export async function interleaved(
     for (const { row, cluster, rounds } of runs) {
       const figures = await load(cluster, nextSpec(row), options);
       rounds.push(figures);
-      tell(
-        `round ${round} of ${options.rounds}: ${row.system} ${row.name}: ${Math.round(figures.perSecond).toLocaleString('en')}/s`,
-      );
+      tell(`round ${round} of ${options.rounds}: ${row.system} ${row.name}: ${whole(figures.perSecond)}/s`);
     }
   }
   return runs.map(({ row, rounds }) => ({ system: row.system, name: row.name, median: loadMedian(rounds) }));
@@ -145,10 +144,7 @@ function loadTable(results: readonly LoadRowResult[]): string {
 function loadCells({ name, median: figures }: LoadRowResult): readonly string[] {
   return [
     figures.failures > 0 ? `${name} (${figures.failures} FAILED)` : name,
-    Math.round(figures.perSecond).toLocaleString('en'),
-    figures.p50Ms.toFixed(2),
-    figures.p99Ms.toFixed(2),
-    figures.p999Ms.toFixed(2),
+    ...figureCells(figures),
     figures.cpuMicros?.toFixed(1) ?? '-',
     figures.generatorCpuMicros.toFixed(1),
   ];

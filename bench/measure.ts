@@ -6,7 +6,7 @@ import { startDriver } from './load/driver.ts';
 import type { LoadJob } from './load/load-job.ts';
 import type { UnaryClients } from './load/unary-call.ts';
 import { BusyError, runH2load, type Worker } from './load/unary-driver.ts';
-import { epochMs, type Samples, type Window } from './measurement.ts';
+import { epochMs, type Measurement, measurementOf, type Samples, type Window } from './measurement.ts';
 import { cpuPerSecond } from './profiling/cpu-time.ts';
 import type { PipelineRow, Row, UnaryRow } from './report/rows.ts';
 import type { Cluster } from './targets/cluster.ts';
@@ -28,21 +28,6 @@ export interface MeasureOptions {
   readonly unaryDriver: 'h2load' | 'grpc-js';
 }
 
-/** One row, measured once. */
-export interface Measurement {
-  readonly perSecond: number;
-  readonly p50Ms: number;
-  readonly p99Ms: number;
-  readonly p999Ms: number;
-  readonly operations: number;
-  readonly failures: number;
-  readonly firstFailure: string | undefined;
-  /** CPU time of all servers per operation, in microseconds; `undefined` where it cannot be read. */
-  readonly cpuMicros: number | undefined;
-  /** The same for each server, in the order of the endpoints. */
-  readonly cpuMicrosEach: readonly number[] | undefined;
-}
-
 /** Rejects when a server has ended, or the answers are not OK. */
 export async function measure(
   row: Row,
@@ -52,20 +37,7 @@ export async function measure(
 ): Promise<Measurement> {
   const [samples, cpu] = await loadOnce(row, cluster, dependencies, options, attemptsMax);
   for (const server of cluster.processes) server.assertRunning();
-  const perSecond = (samples.operations / options.windowMs) * 1000;
-  const { p50Ms, p99Ms, p999Ms, operations, failures, firstFailure } = samples;
-  const cpuMicrosEach = operations === 0 ? undefined : cpu?.map((each) => each / perSecond);
-  return {
-    perSecond,
-    p50Ms,
-    p99Ms,
-    p999Ms,
-    operations,
-    failures,
-    firstFailure,
-    cpuMicros: cpuMicrosEach?.reduce((sum, each) => sum + each, 0),
-    cpuMicrosEach,
-  };
+  return measurementOf(samples, cpu, options.windowMs);
 }
 
 /** A machine that is too busy gets another chance, with more time. */

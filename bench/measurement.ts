@@ -20,6 +20,32 @@ export interface Samples {
   readonly p999Ms: number;
 }
 
+/** The result of one load in one window. */
+export interface Measurement extends Samples {
+  /** Successful operations per second. */
+  readonly perSecond: number;
+  /** The CPU time of all servers per successful operation, or `undefined` if it can't be read. */
+  readonly cpuMicros: number | undefined;
+  /** The same for each server, in the order of the endpoints. */
+  readonly cpuMicrosEach: readonly number[] | undefined;
+}
+
+/** Combines a driver's samples with the CPU time that each server used per second. */
+export function measurementOf<Seen extends Samples>(
+  samples: Seen,
+  cpuMicrosPerSecond: readonly number[] | undefined,
+  windowMs: number,
+): Seen & Measurement {
+  const perSecond = (samples.operations / windowMs) * 1000;
+  const cpuMicrosEach = perSecond === 0 ? undefined : cpuMicrosPerSecond?.map((each) => each / perSecond);
+  return {
+    ...samples,
+    perSecond,
+    cpuMicros: cpuMicrosEach?.reduce((sum, each) => sum + each, 0),
+    cpuMicrosEach,
+  };
+}
+
 /** Milliseconds since 1970, to the microsecond, and never back. */
 export function epochMs(): number {
   return performance.timeOrigin + performance.now();

@@ -6,6 +6,7 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { percent, whole } from '../report/format.ts';
 import { median } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
 import { type Session, say, tell } from '../session.ts';
@@ -123,12 +124,4 @@ function mediansOf(rounds: readonly ClientFigures[]): ClientFigures {
   const numeric = names.filter((name) => typeof rounds[0]?.[name] === 'number');
   const entries = numeric.map((name) => [name, median(rounds.map((each) => each[name] as number))]);
   return Object.fromEntries(entries) as ClientFigures;
-}
-
-function whole(figure: number): string {
-  return Math.round(figure).toLocaleString('en');
-}
-
-function percent(share: number): string {
-  return `${Math.round(100 * share)} %`;
 }

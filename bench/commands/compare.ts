@@ -6,10 +6,13 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { UnaryClients } from '../load/unary-call.ts';
-import { type Measurement, type MeasureOptions, measure } from '../measure.ts';
+import { type MeasureOptions, measure } from '../measure.ts';
+import type { Measurement } from '../measurement.ts';
 import { profileText } from '../profiling/profile.ts';
+import { whole } from '../report/format.ts';
+import { mediansOf } from '../report/median.ts';
 import { allRows, quorumPutThroughOneName, type Row } from '../report/rows.ts';
-import { costText, mediansOf, type RowResult, tableText } from '../report/table.ts';
+import { costText, type RowResult, tableText } from '../report/table.ts';
 import { type Session, say, tell } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
@@ -46,7 +49,7 @@ export async function runCompare(session: Session, options: CompareOptions): Pro
       for (const [row, cluster] of rows) {
         const measurement = await run(row, cluster, options);
         rounds.get(row)?.push(measurement);
-        const figure = Math.round(measurement.perSecond).toLocaleString('en');
+        const figure = whole(measurement.perSecond);
         tell(`round ${round} of ${options.rounds}: ${row.system} ${row.name}: ${figure}/s`);
       }
     }
@@ -95,7 +98,7 @@ export async function runProfile(session: Session, options: CompareOptions): Pro
   );
   const run = runner(session, options);
   const { perSecond, cpuMicrosEach } = await run(row, cluster, profiled).finally(() => run.close());
-  say(`${row.name}, profiled: ${Math.round(perSecond).toLocaleString('en')}/s`);
+  say(`${row.name}, profiled: ${whole(perSecond)}/s`);
   say(
     `CPU us/op of each node, all threads: ${cpuMicrosEach?.map((each) => each.toFixed(0)).join(', ') ?? 'unknown'}`,
   );

@@ -16,6 +16,7 @@ import {
   type Span,
   stallsIn,
 } from '../profiling/slow-causes.ts';
+import { whole } from '../report/format.ts';
 import { columnTable } from '../report/table.ts';
 import { type Session, say } from '../session.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
@@ -101,7 +102,7 @@ async function readRecord(path: string): Promise<NodeRecord> {
 function sayCauses({ series: { name }, figures }: Measured, nodes: readonly NodeHistory[]): void {
   const { perSecond, p50Ms, p99Ms, maxMs, slowest, failures } = figures;
   say(
-    `\n${name}: ${Math.round(perSecond).toLocaleString('en')}/s, p50 ${p50Ms.toFixed(1)} ms, p99 ${p99Ms.toFixed(1)} ms, ` +
+    `\n${name}: ${whole(perSecond)}/s, p50 ${p50Ms.toFixed(1)} ms, p99 ${p99Ms.toFixed(1)} ms, ` +
       `longest ${maxMs.toFixed(0)} ms, ${failures} failed. The slowest ${slowest.length} waited most for:\n`,
   );
   const causes = causesOf(slowest, nodes);

@@ -12,6 +12,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { freePortBase } from '../../tools/free-ports.ts';
+import { whole } from '../report/format.ts';
 import { columnTable } from '../report/table.ts';
 
 const rows = Number(process.argv[2] ?? 1_000_000);
@@ -80,7 +81,7 @@ async function measure(count: number): Promise<string[]> {
     return [
       count.toLocaleString('en'),
       seconds.toFixed(1),
-      Math.round(count / seconds).toLocaleString('en'),
+      whole(count / seconds),
       ((usage.userCPUTime + usage.systemCPUTime) / count).toFixed(1),
       (nodesMicros / count).toFixed(1),
       (usage.maxRSS / 1024).toFixed(0),

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { fillOnce } from '../interleaved.ts';
 import { compactions, loadBusyNodes } from '../profiling/busy-nodes.ts';
+import { figureCells, whole } from '../report/format.ts';
 import { columnTable } from '../report/table.ts';
 import { type Session, type SystemName, say, tell } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
@@ -108,9 +109,9 @@ export async function runLatency(session: Session, options: LatencyOptions): Pro
   const row = (name: string, point: LatencyPoint): string[] => [
     name,
     `${Math.round(point.share * 100)} % of peak${point.failures > 0 ? ` (${point.failures} FAILED)` : ''}`,
-    Math.round(point.askedPerSecond).toLocaleString('en'),
-    Math.round(point.perSecond).toLocaleString('en'),
-    ...[point.p50Ms, point.p99Ms, point.p999Ms, point.sendLagP99Ms].map((ms) => ms.toFixed(2)),
+    whole(point.askedPerSecond),
+    ...figureCells(point),
+    point.sendLagP99Ms.toFixed(2),
     point.cpuMicros?.toFixed(0) ?? '-',
   ];
   say(
@@ -137,7 +138,7 @@ export async function peakOf(cluster: Cluster, series: Series, times: LoadTimes)
   // Twice as long: the first half compiles what is hot.
   const { perSecond } = await load(cluster, spec, { ...times, warmUpMs: times.warmUpMs + times.windowMs });
   if (perSecond === 0) throw new Error(`${system} ${name}: the peak is 0, the machine is too busy`);
-  tell(`${system} ${name}: peak ${Math.round(perSecond).toLocaleString('en')}/s`);
+  tell(`${system} ${name}: peak ${whole(perSecond)}/s`);
   return perSecond;
 }
 

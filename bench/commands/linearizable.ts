@@ -1,6 +1,7 @@
 /** `bench linearizable`: what linearizable buckets do beside etcd, and how many increments a second one counter of theirs takes. */
 
 import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
+import { whole } from '../report/format.ts';
 import { linearizableBucket, type Session, say } from '../session.ts';
 import { type LoadSpec, plainLoad } from './load.ts';
 
@@ -40,7 +41,7 @@ export async function runLinearizable(session: Session, options: InterleavedOpti
     const ratio = rateOf('kindred-linearizable', name) / rateOf('etcd', name);
     if (!Number.isNaN(ratio)) say(`${name}: ${ratio.toFixed(2)} x etcd (goal: at least ${goal})`);
   }
-  const increments = Math.round(rateOf('kindred-linearizable', hotCounter)).toLocaleString('en');
+  const increments = whole(rateOf('kindred-linearizable', hotCounter));
   say(`${hotCounter}: ${increments}/s (goal: ${incrementsPerSecondMin.toLocaleString('en')}/s)`);
   return code;
 }

@@ -3,7 +3,7 @@
 import { ConsistencyLevel, Durability } from '../../src/gen/kindred/v1/types.ts';
 import { type Driver, startDriver } from '../load/driver.ts';
 import { type LoadJob, type LoadSamples, txnOperations } from '../load/load-job.ts';
-import { epochMs } from '../measurement.ts';
+import { epochMs, type Measurement, measurementOf } from '../measurement.ts';
 import { cpuPerSecond } from '../profiling/cpu-time.ts';
 import type { Cluster } from '../targets/cluster.ts';
 
@@ -15,13 +15,7 @@ export interface LoadTimes {
 }
 
 /** What one load came to. */
-export interface LoadFigures extends LoadSamples {
-  /** Operations that succeeded, each second of the window. */
-  readonly perSecond: number;
-  /** CPU time of all servers per operation that succeeded, in microseconds. */
-  readonly cpuMicros: number | undefined;
-  /** The same for each server. */
-  readonly cpuMicrosEach: readonly number[] | undefined;
+export interface LoadFigures extends LoadSamples, Measurement {
   /** Of each server, at the end of the window. */
   readonly residentBytes: readonly number[];
 }
@@ -56,24 +50,10 @@ export async function loadTogether(
   const samples = await Promise.all(drivers.map((driver) => driver.run(window)));
   const cpuNow = await cpu;
   for (const server of cluster.processes) server.assertRunning();
-  return samples.map((each) => figuresOf(cluster, each, cpuNow, times));
-}
-
-function figuresOf(
-  cluster: Cluster,
-  samples: LoadSamples,
-  cpu: readonly number[] | undefined,
-  times: LoadTimes,
-): LoadFigures {
-  const perSecond = (samples.operations / times.windowMs) * 1000;
-  const cpuMicrosEach = perSecond === 0 ? undefined : cpu?.map((each) => each / perSecond);
-  return {
-    ...samples,
-    perSecond,
-    cpuMicros: cpuMicrosEach?.reduce((sum, each) => sum + each, 0),
-    cpuMicrosEach,
+  return samples.map((each) => ({
+    ...measurementOf(each, cpuNow, times.windowMs),
     residentBytes: residentBytes(cluster),
-  };
+  }));
 }
 
 function openDriver(

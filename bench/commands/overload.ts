@@ -9,6 +9,7 @@ import { startDriver } from '../load/driver.ts';
 import { openWorker } from '../load/load-generator.ts';
 import type { LoadSecond } from '../load/load-job.ts';
 import { epochMs } from '../measurement.ts';
+import { whole } from '../report/format.ts';
 import { columnTable } from '../report/table.ts';
 import { type Session, say, tell } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
@@ -119,9 +120,7 @@ export function overloadRows(loads: readonly OverloadResult[]): readonly (readon
     each.recoverySeconds === undefined
       ? `not within ${recoverySecondsMax} s`
       : `within ${each.recoverySeconds} s`,
-    ...[each.peakPerSecond, each.offeredPerSecond, each.goodputPerSecond].map((rate) =>
-      Math.round(rate).toLocaleString('en'),
-    ),
+    ...[each.peakPerSecond, each.offeredPerSecond, each.goodputPerSecond].map((rate) => whole(rate)),
     `${((100 * each.goodputPerSecond) / each.peakPerSecond).toFixed(0)} %`,
     each.peakP99Ms.toFixed(1),
     each.p99Ms.toFixed(1),

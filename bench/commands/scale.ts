@@ -2,6 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { whole } from '../report/format.ts';
 import { columnTable } from '../report/table.ts';
 import { type Session, say, tell } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
@@ -89,7 +90,7 @@ export function scaleRows(points: readonly ScalePoint[]): readonly (readonly str
     ...[point.ownBytesOpened, point.ownBytes, point.mappedBytes].map((bytes) => (bytes / 2 ** 20).toFixed(0)),
     ...Object.entries(point.perSecond).map(([name, rate]) => {
       const share = point === few ? '' : ` (${((100 * rate) / (few?.perSecond[name] ?? 0)).toFixed(0)} %)`;
-      return `${Math.round(rate).toLocaleString('en')}${share}`;
+      return `${whole(rate)}${share}`;
     }),
   ]);
 }

@@ -14,6 +14,7 @@ import {
 import { ConsistencyLevel as Level } from '../../src/gen/kindred/v1/types.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
 import { fillOnce } from '../interleaved.ts';
+import { whole } from '../report/format.ts';
 import { median } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
 import { type Session, say, tell } from '../session.ts';
@@ -78,11 +79,7 @@ export async function runScan(session: Session, options: ScanOptions): Promise<n
   say(
     columnTable(
       ['', 'keys/s', 'CPU us/key'],
-      rows.map((row) => [
-        row.name,
-        Math.round(row.keysPerSecond).toLocaleString('en'),
-        row.cpuMicrosPerKey?.toFixed(1) ?? '-',
-      ]),
+      rows.map((row) => [row.name, whole(row.keysPerSecond), row.cpuMicrosPerKey?.toFixed(1) ?? '-']),
     ),
   );
   const { p50Ms, p99Ms } = page;
@@ -112,7 +109,7 @@ async function measureScans(
       const started = performance.now();
       const keys = await scanAll(client, request(content, level));
       const seconds = (performance.now() - started) / 1000;
-      tell(`${name}: ${Math.round(keys / seconds).toLocaleString('en')} keys/s`);
+      tell(`${name}: ${whole(keys / seconds)} keys/s`);
       if (round === 0) continue;
       measured[index]?.perSecond.push(keys / seconds);
       measured[index]?.cpu.push((cpuMicros(cluster) - cpu) / keys);

@@ -34,6 +34,7 @@ import { openIdentityStore } from '../../src/storage/stores/identity-store.ts';
 import { RecordStore } from '../../src/storage/stores/record-store.ts';
 import { TreeStore } from '../../src/storage/stores/tree-store.ts';
 import { sealValue } from '../../src/storage/value-envelope.ts';
+import { median } from '../report/median.ts';
 
 const env = systemEnv();
 const hash64 = await loadHash64();
@@ -249,10 +250,6 @@ function changeMicros(trees: ReplicaTrees): number {
   }
   const { user, system } = process.threadCpuUsage(started);
   return (user + system) / (rounds * putKeys);
-}
-
-function median(numbers: readonly number[]): number {
-  return numbers.toSorted((a, b) => a - b)[Math.floor(numbers.length / 2)] as number;
 }
 
 async function main(): Promise<void> {

@@ -2,6 +2,7 @@
 
 import type { LatencySeries } from '../commands/latency.ts';
 import type { LoadRowResult } from '../interleaved.ts';
+import { percent, whole } from './format.ts';
 import type { ReportResults } from './report-text.ts';
 
 export interface GoalRow {
@@ -148,11 +149,7 @@ function overloadGoals({ overload }: ReportResults): GoalRow[] {
 }
 
 function rate(perSecond: number): string {
-  return `${Math.round(perSecond).toLocaleString('en')}/s`;
-}
-
-function percent(share: number): string {
-  return `${(100 * share).toFixed(0)} %`;
+  return `${whole(perSecond)}/s`;
 }
 
 function milliseconds(ms: number): string {

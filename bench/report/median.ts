@@ -1,6 +1,7 @@
 /** Medians of rounds: one slow round says more about the machine than about the system. */
 
 import type { LoadFigures } from '../commands/load.ts';
+import type { Measurement } from '../measurement.ts';
 
 /** The middle value, or the mean of the two in the middle; NaN without any. */
 export function median(values: readonly number[]): number {
@@ -10,8 +11,8 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? upper : ((sorted[middle - 1] ?? Number.NaN) + upper) / 2;
 }
 
-/** What is kept of some rounds of one load. */
-export interface LoadMedian {
+/** The summary of several rounds of one load. */
+export interface Medians {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
@@ -19,27 +20,25 @@ export interface LoadMedian {
   readonly cpuMicros: number | undefined;
   /** Of the first server alone. */
   readonly cpuMicrosFirst: number | undefined;
+  readonly failures: number;
+}
+
+/** Adds the figures that only our own load generator reports. */
+export interface LoadMedian extends Medians {
   readonly generatorCpuMicros: number;
   readonly sendLagP99Ms: number;
-  readonly failures: number;
   readonly failuresByCode: Readonly<Record<string, number>>;
   readonly shed: number;
   readonly rounds: readonly number[];
 }
 
-/** The medians of some rounds, figure by figure; failures are added up. */
-export function loadMedian(rounds: readonly LoadFigures[]): LoadMedian {
-  const of = (figure: (round: LoadFigures) => number): number => median(rounds.map(figure));
-  const known = (figure: (round: LoadFigures) => number | undefined): number | undefined => {
+/** Takes the median of each figure separately, and adds up the failures. */
+export function mediansOf(rounds: readonly Measurement[]): Medians {
+  const of = (figure: (round: Measurement) => number): number => median(rounds.map(figure));
+  const known = (figure: (round: Measurement) => number | undefined): number | undefined => {
     const values = rounds.map(figure).filter((each) => each !== undefined);
     return values.length === 0 ? undefined : median(values);
   };
-  const failuresByCode: Record<string, number> = {};
-  for (const round of rounds) {
-    for (const [code, count] of Object.entries(round.failuresByCode)) {
-      failuresByCode[code] = (failuresByCode[code] ?? 0) + count;
-    }
-  }
   return {
     perSecond: of((round) => round.perSecond),
     p50Ms: of((round) => round.p50Ms),
@@ -47,9 +46,21 @@ export function loadMedian(rounds: readonly LoadFigures[]): LoadMedian {
     p999Ms: of((round) => round.p999Ms),
     cpuMicros: known((round) => round.cpuMicros),
     cpuMicrosFirst: known((round) => round.cpuMicrosEach?.[0]),
-    generatorCpuMicros: of((round) => round.generatorCpuMicros),
-    sendLagP99Ms: of((round) => round.sendLagP99Ms),
     failures: rounds.reduce((sum, round) => sum + round.failures, 0),
+  };
+}
+
+export function loadMedian(rounds: readonly LoadFigures[]): LoadMedian {
+  const failuresByCode: Record<string, number> = {};
+  for (const round of rounds) {
+    for (const [code, count] of Object.entries(round.failuresByCode)) {
+      failuresByCode[code] = (failuresByCode[code] ?? 0) + count;
+    }
+  }
+  return {
+    ...mediansOf(rounds),
+    generatorCpuMicros: median(rounds.map((round) => round.generatorCpuMicros)),
+    sendLagP99Ms: median(rounds.map((round) => round.sendLagP99Ms)),
     failuresByCode,
     shed: rounds.reduce((sum, round) => sum + round.shed, 0),
     rounds: rounds.map((round) => round.perSecond),

@@ -9,6 +9,7 @@ import { type OverloadResults, overloadHead, overloadRows, slowReaderText } from
 import { type ScalePoint, scaleHead, scaleRows } from '../commands/scale.ts';
 import type { LoadRowResult } from '../interleaved.ts';
 import { describe, type ResultHead, systemNames } from '../session.ts';
+import { figureCells, whole } from './format.ts';
 import { goalRows } from './goals.ts';
 import { columnTable } from './table.ts';
 
@@ -218,7 +219,7 @@ function compareTable(rows: readonly KeptRow[]): string {
         return [
           systemNames[system],
           name.replace(usualSize, ''),
-          Math.round(median.perSecond).toLocaleString('en'),
+          whole(median.perSecond),
           median.p50Ms.toFixed(2),
           median.p99Ms.toFixed(2),
           median.cpuMicros?.toFixed(0) ?? '',
@@ -243,14 +244,7 @@ const byAmount: RowNames = ({ name }) => {
 function loadTable(rows: readonly LoadRowResult[], names: RowNames): string {
   return withFailures(
     ['', '', 'ops/s', 'p50 ms', 'p99 ms', 'p99.9 ms', 'CPU us/op'],
-    rows.map((row) => [
-      ...names(row),
-      Math.round(row.median.perSecond).toLocaleString('en'),
-      row.median.p50Ms.toFixed(2),
-      row.median.p99Ms.toFixed(2),
-      row.median.p999Ms.toFixed(2),
-      row.median.cpuMicros?.toFixed(1) ?? '',
-    ]),
+    rows.map((row) => [...names(row), ...figureCells(row.median), row.median.cpuMicros?.toFixed(1) ?? '']),
     rows.map(({ median }) => median.failures),
   );
 }
@@ -286,9 +280,9 @@ function latencyTable({
     points.map(({ name, point }) => [
       name,
       String(Math.round(point.share * 100)),
-      Math.round(point.askedPerSecond).toLocaleString('en'),
-      Math.round(point.perSecond).toLocaleString('en'),
-      ...[point.p50Ms, point.p99Ms, point.p999Ms, point.sendLagP99Ms].map((ms) => ms.toFixed(2)),
+      whole(point.askedPerSecond),
+      ...figureCells(point),
+      point.sendLagP99Ms.toFixed(2),
       point.cpuMicros?.toFixed(0) ?? '',
     ]),
     points.map(({ point }) => point.failures),

@@ -1,9 +1,10 @@
 /** The table, and what it says in words. */
 
 import { plainTable } from '../../src/cli/output/table.ts';
-import type { Measurement } from '../measure.ts';
+import type { Measurement } from '../measurement.ts';
 import { systemNames } from '../session.ts';
-import { median } from './median.ts';
+import { figureCells } from './format.ts';
+import type { Medians } from './median.ts';
 import {
   floorName,
   floorThroughOneName,
@@ -18,41 +19,11 @@ export interface RowResult {
   readonly row: Row;
   readonly rounds: readonly Measurement[];
   /** Of the rounds, figure by figure. */
-  readonly median: Figures;
-}
-
-/** What is printed of a row. */
-export interface Figures {
-  readonly perSecond: number;
-  readonly p50Ms: number;
-  readonly p99Ms: number;
-  readonly p999Ms: number;
-  readonly cpuMicros: number | undefined;
-  /** Of the first node alone. */
-  readonly cpuMicrosFirst: number | undefined;
-  readonly failures: number;
+  readonly median: Medians;
 }
 
 /** A put that costs more than this many no-op calls is worth a look. */
 const costRatioMax = 2.5;
-
-/** The medians of some rounds of one row, figure by figure. */
-export function mediansOf(rounds: readonly Measurement[]): Figures {
-  const of = (figure: (round: Measurement) => number): number => median(rounds.map(figure));
-  const ofCpu = (figure: (round: Measurement) => number | undefined): number | undefined => {
-    const known = rounds.map(figure).filter((each) => each !== undefined);
-    return known.length === 0 ? undefined : median(known);
-  };
-  return {
-    perSecond: of((round) => round.perSecond),
-    p50Ms: of((round) => round.p50Ms),
-    p99Ms: of((round) => round.p99Ms),
-    p999Ms: of((round) => round.p999Ms),
-    cpuMicros: ofCpu((round) => round.cpuMicros),
-    cpuMicrosFirst: ofCpu((round) => round.cpuMicrosEach?.[0]),
-    failures: rounds.reduce((sum, round) => sum + round.failures, 0),
-  };
-}
 
 const head = ['', '', 'ops/s', 'p50 ms', 'p99 ms', 'p99.9 ms', 'CPU us/op', 'x no-op', 'ops/s / etcd'];
 const textColumns = 2;
@@ -65,10 +36,7 @@ export function tableText(results: readonly RowResult[]): string {
     return [
       systemNames[row.system],
       figures.failures > 0 ? `${row.name} (${figures.failures} FAILED)` : row.name,
-      Math.round(figures.perSecond).toLocaleString('en'),
-      figures.p50Ms.toFixed(2),
-      figures.p99Ms.toFixed(2),
-      figures.p999Ms.toFixed(2),
+      ...figureCells(figures),
       figures.cpuMicros?.toFixed(0) ?? '-',
       ratio(figures.cpuMicros, floor),
       ratio(figures.perSecond, peer?.perSecond),
@@ -104,7 +72,7 @@ export function costText(results: readonly RowResult[]): string {
   };
   const put = find(results, 'kindred', quorumPutThroughOneName)?.median;
   const floor = find(results, 'kindred', floorThroughOneName)?.median;
-  const microsPerCall = (figures: Figures | undefined): number | undefined =>
+  const microsPerCall = (figures: Medians | undefined): number | undefined =>
     figures === undefined ? undefined : 1_000_000 / figures.perSecond;
   say(`${quorumPutThroughOneName}, time per call against a no-op`, microsPerCall(put), microsPerCall(floor));
   say(

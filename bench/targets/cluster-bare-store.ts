@@ -4,11 +4,10 @@
  */
 
 import { mkdir } from 'node:fs/promises';
-import { connect } from 'node:net';
 import { join } from 'node:path';
 import { freePorts } from '../../tools/free-ports.ts';
 import { type Cluster, startAll } from './cluster.ts';
-import { ServerProcess } from './server-process.ts';
+import { accepts, ServerProcess } from './server-process.ts';
 
 const host = '127.0.0.1';
 const nodes = 3;
@@ -39,17 +38,7 @@ export async function startBareStore({ directory }: { readonly directory: string
   return startAll(
     clientPorts.map((port) => `${host}:${port}`),
     processes,
-    async (index) => (await accepts(clientPorts[index])) && (await accepts(peerPorts[index])),
+    async (index) =>
+      (await accepts(host, clientPorts[index] ?? 0)) && (await accepts(host, peerPorts[index] ?? 0)),
   );
-}
-
-function accepts(port: number | undefined): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect(port ?? 0, host);
-    socket.once('connect', () => {
-      socket.destroy();
-      resolve(true);
-    });
-    socket.once('error', () => resolve(false));
-  });
 }

@@ -5,7 +5,6 @@
  */
 
 import { mkdir, writeFile } from 'node:fs/promises';
-import { connect } from 'node:net';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { stringify } from 'yaml';
@@ -13,7 +12,7 @@ import { freePorts } from '../../tools/free-ports.ts';
 import { startCassandraDriver } from '../load/driver-cassandra.ts';
 import { cassandraClassPath, cassandraJar, java } from './cassandra-jars.ts';
 import { type Cluster, startAll, stopCluster } from './cluster.ts';
-import { ServerProcess } from './server-process.ts';
+import { accepts, ServerProcess } from './server-process.ts';
 
 interface Member {
   readonly id: string;
@@ -179,18 +178,5 @@ function serverOf(member: Member, logs: string, logbackPath: string): ServerProc
     ],
     logPath: join(logs, `${id}.log`),
     ipc: false,
-  });
-}
-
-/** Whether somebody listens: a node takes clients when it is part of the ring. */
-function accepts(host: string, port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect(port, host);
-    const end = (accepted: boolean): void => {
-      socket.destroy();
-      resolve(accepted);
-    };
-    socket.once('connect', () => end(true));
-    socket.once('error', () => end(false));
   });
 }

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { freePorts } from '../../tools/free-ports.ts';
 import { type Cluster, startAll } from './cluster.ts';
-import { responses, ServerProcess } from './server-process.ts';
+import { responds, ServerProcess } from './server-process.ts';
 
 const members = ['m1', 'm2', 'm3'] as const;
 const host = '127.0.0.1';
@@ -63,6 +63,6 @@ export async function startEtcd(options: { readonly directory: string }): Promis
   return startAll(
     all.map(({ client }) => client.slice('http://'.length)),
     processes,
-    (index) => responses(`${all[index]?.client}/health`, (body) => body.includes('"true"')),
+    (index) => responds(`${all[index]?.client}/health`, (body) => body.includes('"true"')),
   );
 }

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { freePorts } from '../../tools/free-ports.ts';
 import { type Cluster, startAll } from './cluster.ts';
-import { responses, ServerProcess } from './server-process.ts';
+import { responds, ServerProcess } from './server-process.ts';
 
 export interface KindredOptions {
   /** Configuration, data and logs go here. */
@@ -89,6 +89,6 @@ export async function startKindred(options: KindredOptions): Promise<Cluster> {
   return startAll(
     members.map((member) => `${host}:${member.client_port}`),
     processes,
-    (index) => responses(`http://${host}:${members[index]?.http_port}/readyz`),
+    (index) => responds(`http://${host}:${members[index]?.http_port}/readyz`),
   );
 }

@@ -5,12 +5,11 @@
  *   node bench/targets/no-op.ts PORT
  */
 
-import { connect } from 'node:net';
 import { join } from 'node:path';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import { freePorts } from '../../tools/free-ports.ts';
 import { type Cluster, startAll } from './cluster.ts';
-import { ServerProcess } from './server-process.ts';
+import { accepts, ServerProcess } from './server-process.ts';
 
 /** The method that does nothing. */
 export const noOpPath = '/bench.NoOp/Call';
@@ -28,18 +27,7 @@ export async function startNoOp(options: { readonly directory: string }): Promis
     logPath: join(options.directory, 'no-op.log'),
     ipc: true,
   });
-  return startAll([`${host}:${port}`], [server], () => accepts(port));
-}
-
-function accepts(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect(port, host);
-    socket.once('connect', () => {
-      socket.destroy();
-      resolve(true);
-    });
-    socket.once('error', () => resolve(false));
-  });
+  return startAll([`${host}:${port}`], [server], () => accepts(host, port));
 }
 
 function serve(port: number): void {

@@ -5,6 +5,7 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync, readFileSync } from 'node:fs';
+import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { endWithThisProcess } from './child-processes.ts';
 
@@ -134,8 +135,20 @@ function environment(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(KINDRED|ETCD)_/.test(name)));
 }
 
+/** Whether the port accepts TCP connections. */
+export function accepts(host: string, port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(port, host);
+    socket.once('connect', () => {
+      socket.destroy();
+      resolve(true);
+    });
+    socket.once('error', () => resolve(false));
+  });
+}
+
 /** True when a GET of `url` answers with 200, and `accept` likes the body. */
-export async function responses(
+export async function responds(
   url: string,
   accept: (body: string) => boolean = () => true,
 ): Promise<boolean> {
