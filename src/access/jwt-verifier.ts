@@ -5,8 +5,9 @@
 
 import { hash } from 'node:crypto';
 import { decodeProtectedHeader, errors, type JWTPayload, type JWTVerifyOptions, jwtVerify } from 'jose';
-import type { JwtConfig } from '../config/access-config.ts';
+import type { JwtConfig } from '../config/config.ts';
 import type { VerifiedToken } from '../core/access/identify-caller.ts';
+import type { BackgroundService } from '../env/background-service.ts';
 import type { Clock } from '../env/env.ts';
 import { KeySet, type KeySetDependencies } from './key-set.ts';
 
@@ -30,7 +31,7 @@ interface CheckedToken {
   readonly lacksKey: boolean;
 }
 
-export class JwtVerifier {
+export class JwtVerifier implements BackgroundService {
   readonly keys: KeySet;
   readonly #clock: Clock;
   readonly #config: JwtConfig;

@@ -5,7 +5,7 @@
 
 import { readFile } from 'node:fs/promises';
 import { createLocalJWKSet, errors, type JSONWebKeySet, type JWK, type JWTVerifyGetKey } from 'jose';
-import { isUrl } from '../config/access-config.ts';
+import { isUrl } from '../config/host.ts';
 import { decodeTextFile } from '../config/text-file.ts';
 import { certificateProblem } from '../core/tls/certificate-problem.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -26,7 +26,7 @@ export interface KeySetDependencies {
 }
 
 export class KeySet {
-  readonly #dependencies: KeySetDependencies;
+  readonly #deps: KeySetDependencies;
   readonly #source: string;
   readonly #timers: readonly Timer[];
   #text: string | undefined;
@@ -42,7 +42,7 @@ export class KeySet {
   #reading: Promise<void> | undefined;
 
   constructor(dependencies: KeySetDependencies, source: string) {
-    this.#dependencies = dependencies;
+    this.#deps = dependencies;
     this.#source = source;
     const { clock, timers } = dependencies.env;
     this.#loadedMs = clock.monotonicMs();
@@ -72,7 +72,7 @@ export class KeySet {
   }
 
   get ageMs(): number {
-    return this.#dependencies.env.clock.monotonicMs() - this.#loadedMs;
+    return this.#deps.env.clock.monotonicMs() - this.#loadedMs;
   }
 
   get alarms(): readonly string[] {
@@ -100,7 +100,7 @@ export class KeySet {
   readAgain(): Promise<void> | undefined {
     // Waiting for a provider that hangs would use up the time that the client needs to try another node.
     if (this.isFailing) return undefined;
-    const ageMs = this.#dependencies.env.clock.monotonicMs() - this.#readMs;
+    const ageMs = this.#deps.env.clock.monotonicMs() - this.#readMs;
     return this.#reading ?? (ageMs < pauseMs ? undefined : this.#read());
   }
 
@@ -116,7 +116,7 @@ export class KeySet {
   }
 
   async #load(): Promise<void> {
-    const { env, log } = this.#dependencies;
+    const { env, log } = this.#deps;
     const source = this.#source;
     this.#readMs = env.clock.monotonicMs();
     try {
@@ -143,7 +143,7 @@ export class KeySet {
 
   async #fetch(): Promise<string> {
     const ending = new AbortController();
-    const timer = this.#dependencies.env.timers.after(fetchMsMax, () =>
+    const timer = this.#deps.env.timers.after(fetchMsMax, () =>
       ending.abort(new Error(`no response within ${fetchMsMax} ms`)),
     );
     try {

@@ -20,3 +20,8 @@ export function hostProblem(text: string): string | undefined {
 export function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'));
 }
+
+/** Whether `text` is an HTTP or HTTPS URL instead of a file path. */
+export function isUrl(text: string): boolean {
+  return /^https?:\/\//i.test(text);
+}

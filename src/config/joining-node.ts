@@ -1,7 +1,8 @@
 /** The configuration of a node that waits to be added to a running cluster. */
 
 import type { Problem } from './relations.ts';
-import type { RawConfig, RawMember } from './schema.ts';
+import { defaultMember } from './schema.ts';
+import type { RawConfig } from './settings.ts';
 
 /** Addresses to listen on that nobody can dial. */
 const wildcards: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
@@ -20,7 +21,9 @@ export function joiningNode(raw: RawConfig, problems: Problem[]): RawConfig | un
     });
     return undefined;
   }
-  const own = raw.members.find((member) => member.id === id) ?? memberAt(id, raw.listen.host);
+  const { host } = raw.listen;
+  const listening = host === undefined || wildcards.has(host) ? undefined : defaultMember(id, host);
+  const own = raw.members.find((member) => member.id === id) ?? listening;
   if (own === undefined) {
     problems.push({
       paths: [['members'], ['join']],
@@ -36,9 +39,4 @@ export function joiningNode(raw: RawConfig, problems: Problem[]): RawConfig | un
     cluster: { ...raw.cluster, replication: undefined },
     gossip: { ...raw.gossip, seeds: [] },
   };
-}
-
-function memberAt(id: string, host: string | undefined): RawMember | undefined {
-  if (host === undefined || wildcards.has(host)) return undefined;
-  return { id, host, client_port: 7400, peer_port: 7500, http_port: 7600, weight: 1 };
 }

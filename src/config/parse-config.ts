@@ -4,18 +4,16 @@
  */
 
 import { parse } from 'yaml';
-import { nodeId } from '../core/identity.ts';
-import type { Bucket } from '../core/layout/bucket.ts';
-import { completeAccess } from './access-config.ts';
-import type { Config, MemberConfig } from './config.ts';
+import { completeConfig } from './complete-config.ts';
+import type { Config } from './config.ts';
 import { ConfigError } from './config-error.ts';
 import { type ConfigFile, readConfigFile } from './config-file.ts';
 import { type Environment, readEnvironment } from './environment.ts';
 import { joiningNode } from './joining-node.ts';
 import { nearest } from './nearest-name.ts';
 import { checkRelations, type Path, type Problem, pathText } from './relations.ts';
-import { checkShape, knobs, type RawBucket, type RawConfig, type Setting } from './schema.ts';
-import { completeTls } from './tls-config.ts';
+import { checkShape, knobs, type Setting } from './schema.ts';
+import type { RawConfig } from './settings.ts';
 
 /** Where settings come from. Flags win over the environment, and the environment wins over the file. */
 export interface ConfigSources {
@@ -65,10 +63,9 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
       ),
     );
   }
-  const { problems } = gathered;
+  const problems: Problem[] = [];
   const raw = shape.raw.join.length === 0 ? shape.raw : joiningNode(shape.raw, problems);
-  const config = raw && complete(raw, sources, problems);
-  if (raw !== undefined && config !== undefined) checkRelations(config, raw, problems);
+  const config = raw && checkedConfig(raw, sources, problems);
   if (raw === undefined || config === undefined || problems.length > 0) {
     throw new ConfigError(problems.map((problem) => withOrigin(problem, gathered.origin)));
   }
@@ -83,8 +80,7 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
 function foundingPart(raw: RawConfig, node: string, sources: ConfigSources): Config['founding'] {
   if (!raw.members.some(({ id }) => id === node)) return undefined;
   const problems: Problem[] = [];
-  const config = complete(raw, sources, problems);
-  if (config !== undefined) checkRelations(config, raw, problems);
+  const config = checkedConfig(raw, sources, problems);
   if (config === undefined || problems.length > 0) return undefined;
   const { cluster, members, buckets, gossip } = config;
   return { cluster, members, buckets, gossip };
@@ -129,7 +125,6 @@ type Origin = (path: Path) => string;
 
 interface Gathered {
   readonly input: unknown;
-  readonly problems: Problem[];
   readonly warnings: readonly string[];
   readonly origin: Origin;
 }
@@ -164,7 +159,7 @@ function gather(sources: ConfigSources): Gathered {
     if (line !== undefined && sources.file !== undefined) return `${sources.file.name}:${line}`;
     return sources.file === undefined ? 'default' : `${sources.file.name} (default)`;
   };
-  return { input, problems: [], warnings, origin };
+  return { input, warnings, origin };
 }
 
 function noSuchField(path: string, known: readonly string[]): string {
@@ -197,133 +192,17 @@ function assign(input: Record<string, unknown>, path: string, value: unknown): v
   at[parts.at(-1) as string] = value;
 }
 
-/** Fills in defaults that follow from other fields. Undefined when the file does not say which member this node is. */
-function complete(raw: RawConfig, sources: ConfigSources, problems: Problem[]): Config | undefined {
-  const node =
-    raw.node ?? (raw.members.length === 0 ? 'n1' : raw.members.length === 1 ? raw.members[0]?.id : undefined);
-  if (node === undefined) {
-    problems.push({
-      paths: [['node']],
-      message: `is missing, and members has ${raw.members.length}: say which one this is (--node ${raw.members[0]?.id})`,
-    });
-    return undefined;
-  }
-  const listed =
-    raw.members.length > 0
-      ? raw.members
-      : [{ id: node, host: '127.0.0.1', client_port: 7400, peer_port: 7500, http_port: 7600, weight: 1 }];
-  const members = listed
-    .map(
-      (member): MemberConfig => ({
-        id: nodeId(member.id),
-        host: member.host,
-        clientPort: member.client_port,
-        peerPort: member.peer_port,
-        httpPort: member.http_port,
-        zone: ('zone' in member ? member.zone : undefined) ?? member.id,
-        weight: member.weight,
-      }),
-    )
-    .sort((a, b) => (a.id < b.id ? -1 : 1));
-  const own = members.find((member) => member.id === node);
-  if (own === undefined) {
-    problems.push({
-      paths: [['node'], ['members']],
-      message: `is ${node}, but members has ${members.map((member) => member.id).join(', ')}: add it there or choose one of these`,
-    });
-    return undefined;
-  }
-  const replication = raw.cluster.replication ?? Math.min(3, members.length);
-  return {
-    cluster: { id: raw.cluster.id, replication, partitions: raw.cluster.partitions },
-    node: nodeId(node),
-    members,
-    join: raw.join.map(camelCased),
-    buckets: bucketsOf(raw.buckets, replication),
-    listen: { host: raw.listen.host ?? own.host, http2: raw.listen.http2 },
-    tls: completeTls(raw.tls, node, (field, path) =>
-      resolved(['tls', field], path, sources.resolvePath, problems),
-    ),
-    access: completeAccess(raw.access, (field, path) =>
-      resolved(['access', ...field], path.replaceAll('{id}', node), sources.resolvePath, problems),
-    ),
-    storage: { ...camelCased(raw.storage), path: storagePath(raw, node, sources.resolvePath, problems) },
-    timeouts: camelCased(raw.timeouts),
-    limits: camelCased(raw.limits),
-    dataTypes: camelCased(raw.data_types),
-    peers: camelCased(raw.peers),
-    heartbeat: camelCased(raw.heartbeat),
-    failureDetector: camelCased(raw.failure_detector),
-    gossip: camelCased(raw.gossip),
-    hints: camelCased(raw.hints),
-    background: camelCased(raw.background),
-    antiEntropy: camelCased(raw.anti_entropy),
-    tombstones: camelCased(raw.tombstones),
-    watch: camelCased(raw.watch),
-    reads: camelCased(raw.reads),
-    clock: camelCased(raw.clock),
-    log: { level: raw.log.level, format: raw.log.format ?? (sources.terminal === true ? 'pretty' : 'json') },
+/** Completes the settings and checks the constraints between them. Adds what is wrong to `problems`. */
+function checkedConfig(raw: RawConfig, sources: ConfigSources, problems: Problem[]): Config | undefined {
+  const resolvePath = (field: Path, text: string): string => {
+    const resolved = sources.resolvePath?.(text) ?? { kind: 'path', path: text };
+    if (resolved.kind === 'path') return resolved.path;
+    problems.push({ paths: [field], message: resolved.message });
+    return text;
   };
-}
-
-function storagePath(
-  raw: RawConfig,
-  node: string,
-  resolvePath: ResolvePath | undefined,
-  problems: Problem[],
-): string {
-  const text = raw.storage.path;
-  return text === undefined ? `./data/${node}` : resolved(['storage', 'path'], text, resolvePath, problems);
-}
-
-/** The path that `text` means. */
-function resolved(
-  field: Path,
-  text: string,
-  resolvePath: ResolvePath | undefined,
-  problems: Problem[],
-): string {
-  const meant = resolvePath?.(text) ?? { kind: 'path', path: text };
-  if (meant.kind === 'path') return meant.path;
-  problems.push({ paths: [field], message: meant.message });
-  return text;
-}
-
-function bucketsOf(raw: readonly RawBucket[], replication: number): Bucket[] {
-  const shape = checkShape({ buckets: [{ name: 'default' }] });
-  const fallback = shape.kind === 'valid' ? shape.raw.buckets : [];
-  const named = raw.some((bucket) => bucket.name === 'default') ? raw : [...fallback, ...raw];
-  return named
-    .map(
-      (bucket): Bucket => ({
-        name: bucket.name,
-        replication: bucket.replication ?? replication,
-        readLevel: bucket.conflict_policy === 'linearizable' ? 'linearizable' : bucket.read_level,
-        writeLevel: bucket.conflict_policy === 'linearizable' ? 'linearizable' : bucket.write_level,
-        durability: bucket.durability,
-        handoff: bucket.handoff,
-        conflictPolicy: bucket.conflict_policy,
-        blindWrite: bucket.blind_write,
-        siblingsWarn: bucket.siblings_warn,
-        siblingsMax: bucket.siblings_max,
-        ttlMs: bucket.ttl_ms,
-        valueBytesMax: bucket.value_bytes_max,
-      }),
-    )
-    .sort((a, b) => (a.name < b.name ? -1 : 1));
-}
-
-type CamelCase<S extends string> = S extends `${infer Head}_${infer Tail}`
-  ? `${Head}${Capitalize<CamelCase<Tail>>}`
-  : S;
-type CamelCased<T> = { readonly [K in keyof T & string as CamelCase<K>]: T[K] };
-
-function camelCased<T extends object>(section: T): CamelCased<T> {
-  const entries = Object.entries(section).map(([name, value]) => [
-    name.replace(/_([a-z0-9])/g, (_, letter: string) => letter.toUpperCase()),
-    value,
-  ]);
-  return Object.fromEntries(entries) as CamelCased<T>;
+  const config = completeConfig(raw, { resolvePath, isTerminal: sources.terminal === true }, problems);
+  if (config !== undefined) checkRelations(config, raw, problems);
+  return config;
 }
 
 function warningsOf(config: Config, raw: RawConfig, file: ConfigFile | undefined): string[] {

@@ -1,11 +1,12 @@
 /**
- * Rules between fields of a configuration. Every problem names both fields and says what to change. `schema.ts` checks each field
+ * Rules between fields of a configuration. Every problem names both fields and says what to change. `settings.ts` checks each field
  * by itself.
  */
 
-import { accessProblems } from './access-config.ts';
 import type { Config } from './config.ts';
-import type { RawBucket, RawConfig } from './schema.ts';
+import { isUrl } from './host.ts';
+import type { RawBucket } from './schema.ts';
+import type { RawConfig } from './settings.ts';
 import { tlsProblems } from './tls-config.ts';
 
 /** Where a field is: names and indexes, as in `['members', 1, 'zone']`. */
@@ -50,155 +51,151 @@ export function checkRelations(config: Config, raw: RawConfig, problems: Problem
   raw.buckets.forEach((bucket, index) => {
     checkBucket(bucket, index, config.cluster.replication, problems);
   });
-  for (const { field, message } of accessProblems(raw.access)) {
-    problems.push({ paths: [['access', 'jwt', field]], message });
-  }
+  checkJwt(raw.access.jwt, problems);
   for (const { fields, message } of tlsProblems(config.tls)) {
     problems.push({ paths: fields.map((field) => ['tls', field]), message });
   }
-  checkLowerBounds([...timeBounds(raw), ...sizeBounds(config, raw), ...failureBounds(raw)], problems);
+  checkLowerBounds(config, raw, problems);
 }
 
-/** A field whose least value follows from another field. */
+/** A setting whose minimum depends on another setting. */
 interface LowerBound {
-  readonly field: Path;
-  readonly value: number;
-  /** The field that the bound follows from. */
-  readonly from: Path;
-  readonly least: number;
-  /** Why there is a bound, and which of the two fields to change. */
+  readonly field: NumberSetting;
+  readonly from: NumberSetting | 'buckets.value_bytes_max';
+  /** The minimum of `field`. It defaults to the value of `from`. */
+  readonly least?: number;
+  /** Why the bound exists, and which of the two settings to change. */
   readonly why: string;
 }
 
-function checkLowerBounds(bounds: readonly LowerBound[], problems: Problem[]): void {
-  for (const { field, value, from, least, why } of bounds) {
-    if (value >= least) continue;
+type NumberSections = Pick<
+  RawConfig,
+  'timeouts' | 'limits' | 'peers' | 'heartbeat' | 'failure_detector' | 'hints' | 'tombstones'
+>;
+
+/** A path such as `timeouts.request_ms`. */
+type NumberSetting = {
+  [Section in keyof NumberSections]: `${Section}.${keyof NumberSections[Section] & string}`;
+}[keyof NumberSections];
+
+function checkLowerBounds(config: Config, raw: RawConfig, problems: Problem[]): void {
+  const valueAt = (path: string): number => {
+    const [section, name] = path.split('.') as [keyof NumberSections, never];
+    return raw[section][name];
+  };
+  for (const { field, from, least = valueAt(from), why } of lowerBounds(config, raw)) {
+    if (valueAt(field) >= least) continue;
     problems.push({
-      paths: [field, from],
-      message: `is ${value}, but ${pathText(from)} asks for at least ${least}: ${why}`,
+      paths: [field.split('.'), from.split('.')],
+      message: `is ${valueAt(field)}, but ${from} asks for at least ${least}: ${why}`,
     });
   }
 }
 
-function timeBounds({ timeouts, tombstones, hints, peers }: RawConfig): LowerBound[] {
+/** Room for what surrounds a value or a record in a message. */
+const envelopeBytes = 64 * 1024;
+
+function lowerBounds(config: Config, { timeouts, limits, hints }: RawConfig): LowerBound[] {
+  const valueBytesMax = Math.max(...config.buckets.map((bucket) => bucket.valueBytesMax));
   return [
     {
-      field: ['timeouts', 'request_ms_max'],
-      value: timeouts.request_ms_max,
-      from: ['timeouts', 'request_ms'],
-      least: timeouts.request_ms,
+      field: 'timeouts.request_ms_max',
+      from: 'timeouts.request_ms',
       why: 'the default deadline must not exceed the longest one; raise the first or lower the second',
     },
     {
-      field: ['timeouts', 'request_ms'],
-      value: timeouts.request_ms,
-      from: ['timeouts', 'deadline_margin_ms'],
+      field: 'timeouts.request_ms',
+      from: 'timeouts.deadline_margin_ms',
       least: timeouts.deadline_margin_ms * 2 + 1,
       why: 'the margin must be less than half of the deadline',
     },
     {
-      field: ['tombstones', 'grace_ms'],
-      value: tombstones.grace_ms,
-      from: ['timeouts', 'request_ms_max'],
+      field: 'tombstones.grace_ms',
+      from: 'timeouts.request_ms_max',
       least: timeouts.request_ms_max + 10_000,
       why: 'whatever was sent before must have arrived or died when a deletion is forgotten; raise the first or lower the second',
     },
     {
-      field: ['tombstones', 'grace_ms'],
-      value: tombstones.grace_ms,
-      from: ['hints', 'age_ms_max'],
+      field: 'tombstones.grace_ms',
+      from: 'hints.age_ms_max',
       least: 4 * hints.age_ms_max,
       why: 'hints must be gone long before a deletion that is newer is forgotten; raise the first or lower the second',
     },
     {
-      field: ['peers', 'reconnect_ms_max'],
-      value: peers.reconnect_ms_max,
-      from: ['peers', 'reconnect_ms'],
-      least: peers.reconnect_ms,
+      field: 'peers.reconnect_ms_max',
+      from: 'peers.reconnect_ms',
       why: 'the longest pause must not be shorter than the first; raise the first or lower the second',
     },
-  ];
-}
-
-/** Room for what surrounds a value or a record in a message. */
-const ENVELOPE_BYTES = 64 * 1024;
-
-function sizeBounds(config: Config, { limits, peers }: RawConfig): LowerBound[] {
-  const valueBytesMax = Math.max(...config.buckets.map((bucket) => bucket.valueBytesMax));
-  const valueBytesField = ['buckets', 'value_bytes_max'];
-  return [
     {
-      field: ['limits', 'record_bytes_max'],
-      value: limits.record_bytes_max,
-      from: valueBytesField,
+      field: 'limits.record_bytes_max',
+      from: 'buckets.value_bytes_max',
       least: 2 * valueBytesMax,
       why: 'two racing writers of the largest value must fit; raise the first or lower the second in every bucket',
     },
     {
-      field: ['limits', 'message_bytes_max'],
-      value: limits.message_bytes_max,
-      from: valueBytesField,
-      least: valueBytesMax + ENVELOPE_BYTES,
+      field: 'limits.message_bytes_max',
+      from: 'buckets.value_bytes_max',
+      least: valueBytesMax + envelopeBytes,
       why: 'a message must carry the largest value and 64 KiB around it; raise the first or lower the second',
     },
     {
-      field: ['limits', 'message_bytes_max'],
-      value: limits.message_bytes_max,
-      from: ['limits', 'batch_bytes_max'],
-      least: limits.batch_bytes_max + ENVELOPE_BYTES,
+      field: 'limits.message_bytes_max',
+      from: 'limits.batch_bytes_max',
+      least: limits.batch_bytes_max + envelopeBytes,
       why: 'a message must carry the largest batch and 64 KiB around it; raise the first or lower the second',
     },
     {
-      field: ['limits', 'bytes_in_flight_max'],
-      value: limits.bytes_in_flight_max,
-      from: ['limits', 'message_bytes_max'],
-      least: limits.message_bytes_max,
+      field: 'limits.bytes_in_flight_max',
+      from: 'limits.message_bytes_max',
       why: 'one request of the largest size must be able to start; raise the first or lower the second',
     },
     {
-      field: ['peers', 'frame_bytes_max'],
-      value: peers.frame_bytes_max,
-      from: ['limits', 'record_bytes_max'],
+      field: 'peers.frame_bytes_max',
+      from: 'limits.record_bytes_max',
       least:
         (Math.min(config.cluster.replication, config.members.length) + 1) * limits.record_bytes_max +
-        ENVELOPE_BYTES,
+        envelopeBytes,
       why: 'a frame must carry one record of the largest size for each of the N replicas and one more, because merges of racing writes are never refused; raise the first or lower the second',
     },
     {
-      field: ['peers', 'queue_bytes_max'],
-      value: peers.queue_bytes_max,
-      from: ['peers', 'frame_bytes_max'],
-      least: peers.frame_bytes_max,
+      field: 'peers.queue_bytes_max',
+      from: 'peers.frame_bytes_max',
       why: 'one frame of the largest size must fit into the queue; raise the first or lower the second',
     },
-  ];
-}
-
-function failureBounds({ failure_detector: failureDetector, heartbeat }: RawConfig): LowerBound[] {
-  return [
     {
-      field: ['failure_detector', 'failed_phi'],
-      value: failureDetector.failed_phi,
-      from: ['failure_detector', 'suspect_phi'],
-      least: failureDetector.suspect_phi,
+      field: 'failure_detector.failed_phi',
+      from: 'failure_detector.suspect_phi',
       why: 'a node is suspected before it counts as failed; raise the first or lower the second',
     },
     {
-      field: ['failure_detector', 'acceptable_pause_ms'],
-      value: failureDetector.acceptable_pause_ms,
-      from: ['heartbeat', 'interval_ms'],
-      least: heartbeat.interval_ms,
+      field: 'failure_detector.acceptable_pause_ms',
+      from: 'heartbeat.interval_ms',
       why: 'one lost heartbeat must not make a suspect; raise the first or lower the second',
     },
     {
-      field: ['failure_detector', 'suspicion_ms'],
-      value: failureDetector.suspicion_ms,
-      from: ['failure_detector', 'probe_timeout_ms'],
-      least: failureDetector.probe_timeout_ms,
+      field: 'failure_detector.suspicion_ms',
+      from: 'failure_detector.probe_timeout_ms',
       why: 'helpers must have had the time to answer once; raise the first or lower the second',
     },
   ];
 }
+
+function checkJwt(jwt: RawConfig['access']['jwt'], problems: Problem[]): void {
+  const required = ['issuer', 'audience', 'keys'] as const;
+  const missing = required.filter((field) => jwt[field] === undefined);
+  const set = required.find((field) => jwt[field] !== undefined);
+  if (set !== undefined && missing.length > 0) {
+    const others = missing.map((field) => `access.jwt.${field}`).join(' and ');
+    const message = `is set without ${others}: a token is checked against all three`;
+    problems.push({ paths: [['access', 'jwt', set]], message });
+  } else if (jwt.keys !== undefined && isUrl(jwt.keys) && !secureUrl.test(jwt.keys)) {
+    const message = 'must be a file or begin with https://, because everything rests on these keys';
+    problems.push({ paths: [['access', 'jwt', 'keys']], message });
+  }
+}
+
+/** An attacker who can change the keys in transit can forge any token, so plain HTTP is allowed only on the loopback interface. */
+const secureUrl = /^(https:\/\/|http:\/\/(127\.0\.0\.1|\[::1\]|localhost)[:/])/i;
 
 /** Every seed is a member. */
 function checkSeeds(config: Config, problems: Problem[]): void {

@@ -1,129 +1,21 @@
-/** The settings of TLS: what may stand in the file, what it means, and which settings contradict each other. */
+/** The constraints between the TLS settings, and which ports these settings leave unencrypted. */
 
-import * as z from 'zod';
+import type { Config, TlsConfig } from './config.ts';
 import { isLoopback } from './host.ts';
+import type { RawConfig } from './settings.ts';
 
-/** Whether a port asks the other side for something: never, only if the other side has it, or always. */
-export type Requirement = 'off' | 'optional' | 'required';
-
-export type PeerRequirement = Requirement | 'preferred';
-
-/**
- * These settings [enable TLS](docs/operating/security.md). All files are in PEM format. Kindred replaces `{id}` in a path with the node's
- * ID, so that all nodes can share one configuration file.
- */
-export interface TlsConfig {
-  /**
-   * The file with the node's certificate, followed by any intermediate certificates. Without a certificate, no port uses TLS.
-   * @default none
-   */
-  readonly certificate: string | undefined;
-  /**
-   * The file with the certificate's private key.
-   * @default none
-   */
-  readonly key: string | undefined;
-  /**
-   * The file with the root or intermediate CAs that sign the certificates of nodes and clients. It can hold several CAs, for example
-   * during a rotation.
-   * @default none
-   */
-  readonly ca: string | undefined;
-  /**
-   * Whether the client port uses TLS: `off`, `optional` or `required`. `optional` also accepts plaintext, which is useful while clients
-   * migrate.
-   * @default `required` with a certificate, otherwise `off`
-   */
-  readonly clients: Requirement;
-  /**
-   * Whether clients must present a certificate: `off`, `optional` or `required`. `optional` verifies a certificate if the client presents
-   * one.
-   */
-  readonly clientCertificates: Requirement;
-  /**
-   * Whether `/metrics` uses TLS: `off`, `optional` or `required`. It uses the same certificates as the client port. `/healthz` and
-   * `/readyz` stay open to all callers.
-   * @default the value of `tls.clients`
-   */
-  readonly metrics: Requirement;
-  /**
-   * Whether nodes use mutual TLS with each other. To enable it in a running cluster, move all nodes from `off` through each of these
-   * steps: `optional` accepts TLS but connects in plaintext, `preferred` accepts plaintext but connects with TLS, and `required` allows
-   * only TLS.
-   * @default `required` with a certificate and `tls.ca`, otherwise `off`
-   */
-  readonly peers: PeerRequirement;
-  /**
-   * The URI or DNS name that a node's certificate must contain, such as `{id}.db.example.com`. Kindred replaces `{cluster}` and `{id}`
-   * with the IDs of the cluster and the node. The default matches the certificates from `kindred certs`.
-   */
-  readonly nodeName: string;
-  /** How often the node checks the files for changes. New connections use the new files. */
-  readonly reloadMs: number;
-}
-
-/** The section as the file has it. */
-export interface RawTls {
-  readonly certificate?: string | undefined;
-  readonly key?: string | undefined;
-  readonly ca?: string | undefined;
-  readonly clients?: Requirement | undefined;
-  readonly client_certificates: Requirement;
-  readonly metrics?: Requirement | undefined;
-  readonly peers?: PeerRequirement | undefined;
-  readonly node_name: string;
-  readonly reload_ms: number;
-}
-
-const path = () => z.string().min(1);
-const requirement = () => z.enum(['off', 'optional', 'required']);
-
-export const tlsShape: z.ZodType<RawTls> = z.strictObject({
-  certificate: path().optional(),
-  key: path().optional(),
-  ca: path().optional(),
-  clients: requirement().optional(),
-  client_certificates: requirement().default('off'),
-  metrics: requirement().optional(),
-  peers: z.enum(['off', 'optional', 'preferred', 'required']).optional(),
-  node_name: path().includes('{id}').default('kindred://{cluster}/node/{id}'),
-  reload_ms: z.int().min(10).max(3_600_000).default(10_000),
-});
-
-/** `resolve` turns a path as it was written into the path that is meant. */
-export function completeTls(
-  raw: RawTls,
-  node: string,
-  resolve: (field: string, path: string) => string,
-): TlsConfig {
-  const resolved = (field: 'certificate' | 'key' | 'ca'): string | undefined => {
-    const text = raw[field];
-    return text === undefined ? undefined : resolve(field, text.replaceAll('{id}', node));
-  };
-  const clients = raw.clients ?? (raw.certificate === undefined ? 'off' : 'required');
-  return {
-    certificate: resolved('certificate'),
-    key: resolved('key'),
-    ca: resolved('ca'),
-    clients,
-    clientCertificates: raw.client_certificates,
-    metrics: raw.metrics ?? clients,
-    peers: raw.peers ?? (raw.certificate === undefined || raw.ca === undefined ? 'off' : 'required'),
-    nodeName: raw.node_name,
-    reloadMs: raw.reload_ms,
-  };
-}
+type TlsField = keyof RawConfig['tls'];
 
 /** Two settings that contradict each other. The message is about the first. */
-export interface TlsProblem {
-  readonly fields: readonly [keyof RawTls, keyof RawTls];
+interface TlsProblem {
+  readonly fields: readonly [TlsField, TlsField];
   readonly message: string;
 }
 
 export function tlsProblems(tls: TlsConfig): readonly TlsProblem[] {
   const { certificate, key, ca, clients, clientCertificates } = tls;
   const problems: TlsProblem[] = [];
-  const add = (field: keyof RawTls, other: keyof RawTls, message: string): void => {
+  const add = (field: TlsField, other: TlsField, message: string): void => {
     problems.push({ fields: [field, other], message });
   };
   if (certificate === undefined && key !== undefined) {
@@ -153,13 +45,7 @@ export function tlsProblems(tls: TlsConfig): readonly TlsProblem[] {
 }
 
 /** The ports on which other machines may speak plain text. */
-export function plainPorts({
-  listen,
-  tls,
-}: {
-  readonly listen: { readonly host: string };
-  readonly tls: TlsConfig;
-}): readonly string[] {
+export function plainPorts({ listen, tls }: Pick<Config, 'listen' | 'tls'>): readonly string[] {
   if (isLoopback(listen.host)) return [];
   return [...(tls.clients === 'required' ? [] : ['client']), ...(tls.peers === 'required' ? [] : ['peer'])];
 }

@@ -1,32 +1,26 @@
-/** Generates the tables of docs/reference/configuration.md from the schema and the doc comments of `Config`. */
+/** Generates the tables of docs/reference/configuration.md from the schema and the doc comments in `src/config/settings.ts`. */
 
 import { readFileSync } from 'node:fs';
 import { knobs, type Setting } from '../../src/config/schema.ts';
 import { paragraph, table } from './markdown.ts';
 
-const source = ['config/config', 'config/tls-config', 'config/access-config', 'core/layout/bucket']
-  .map((name) => readFileSync(new URL(`../../src/${name}.ts`, import.meta.url), 'utf8'))
-  .join('\n');
-
-/** Matches an optional doc comment and captures its content. */
-const docComment = String.raw`(?:/\*\*((?:(?!\*/).)*)\*/\s*)?`;
+const comments = docComments(readFileSync(new URL('../../src/config/settings.ts', import.meta.url), 'utf8'));
 
 export function configurationReference(): string[] {
   const sections = Map.groupBy(knobs(), ({ path }) => path.replace(/[.[].*/, ''));
   return [...sections].flatMap(([name, settings]) => {
-    const { type } = fieldAt(name);
+    const { description, remarks } = documentationOf(name);
     const hasFields = settings.some(({ path }) => path !== name);
     return [
       `### \`${name}\``,
-      ...(hasFields ? [paragraph(interfaceNamed(type).comment)] : []),
+      ...(hasFields ? [paragraph(remarks ?? description)] : []),
       table(['Setting', 'Default', 'Description'], settings.map(row)),
     ];
   });
 }
 
 function row(setting: Setting): string[] {
-  const [description = '', documentedDefault] = fieldAt(setting.path).comment.split(' @default ');
-  if (description === '') throw new Error(`${setting.path} has no doc comment`);
+  const { description, documentedDefault } = documentationOf(setting.path);
   return [`\`${setting.path}\``, documentedDefault ?? defaultText(setting), description];
 }
 
@@ -42,23 +36,26 @@ function defaultText({ path, defaultJson }: Setting): string {
   return `\`${defaultJson}\`${unit === undefined ? '' : ` (${value / unit[1]} ${unit[0]})`}`;
 }
 
-/** Follows a path such as `members[].client_port` through the interfaces, starting at `Config`. */
-function fieldAt(path: string): { comment: string; type: string } {
-  let field = { comment: '', type: 'Config' };
-  for (const part of path.replaceAll('[]', '').split('.')) {
-    const name = part.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
-    const pattern = new RegExp(`${docComment}readonly ${name}: (?:readonly )?(\\w*)`, 's');
-    const match = pattern.exec(interfaceNamed(field.type).body);
-    if (match === null) throw new Error(`interface ${field.type} has no field for ${path}`);
-    field = { comment: commentText(match[1]), type: match[2] ?? '' };
-  }
-  return field;
+/** Splits the doc comment of a path such as `members[].client_port` at its tags. */
+function documentationOf(path: string) {
+  const comment = comments.get(path.replaceAll('[]', ''));
+  if (comment === undefined) throw new Error(`${path} has no doc comment`);
+  const [body = '', remarks] = comment.split(' @remarks ');
+  const [description = '', documentedDefault] = body.split(' @default ');
+  return { description, documentedDefault, remarks };
 }
 
-function interfaceNamed(name: string): { comment: string; body: string } {
-  const match = new RegExp(`${docComment}export interface ${name} \\{(.*?)\\n\\}`, 's').exec(source);
-  if (match === null) throw new Error(`interface ${name} was not found`);
-  return { comment: commentText(match[1]), body: match[2] ?? '' };
+/** The doc comments of the schema's properties, by path. A property's indentation shows how deeply it is nested. */
+function docComments(source: string): Map<string, string> {
+  const found = new Map<string, string>();
+  let path: string[] = [];
+  for (const [, comment, indent = '', name = ''] of source.matchAll(
+    /\/\*\*((?:(?!\*\/).)*)\*\/\n( +)(\w+):/gs,
+  )) {
+    path = [...path.slice(0, indent.length / 2 - 1), name];
+    found.set(path.join('.'), commentText(comment));
+  }
+  return found;
 }
 
 /** Joins the lines of a comment. Its links start at the root of the repository, so they are made relative to the page. */

@@ -1,0 +1,108 @@
+/** Turns validated settings into a `Config`: fills in the defaults that depend on other settings, and resolves file paths. */
+
+import { nodeId } from '../core/identity.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
+import type { AccessConfig, Config, MemberConfig, TlsConfig } from './config.ts';
+import { isUrl } from './host.ts';
+import type { Path, Problem } from './relations.ts';
+import { camelCased, defaultBucket, defaultMember, type Settings } from './schema.ts';
+import type { RawConfig } from './settings.ts';
+
+/** Resolves the file path that the setting `field` contains. */
+type ResolvePath = (field: Path, text: string) => string;
+
+/** Returns `undefined`, and adds a problem, if the settings don't say which member this node is. */
+export function completeConfig(
+  raw: RawConfig,
+  { resolvePath, isTerminal }: { readonly resolvePath: ResolvePath; readonly isTerminal: boolean },
+  problems: Problem[],
+): Config | undefined {
+  if (raw.node === undefined && raw.members.length > 1) {
+    problems.push({
+      paths: [['node']],
+      message: `is missing, and members has ${raw.members.length}: say which one this is (--node ${raw.members[0]?.id})`,
+    });
+    return undefined;
+  }
+  const node = nodeId(raw.node ?? raw.members[0]?.id ?? 'n1');
+  const settings = camelCased({
+    ...raw,
+    members: raw.members.length > 0 ? raw.members : [defaultMember(node, '127.0.0.1')],
+    buckets: raw.buckets.some(({ name }) => name === 'default')
+      ? raw.buckets
+      : [defaultBucket(), ...raw.buckets],
+  });
+  const members = settings.members
+    .map((member): MemberConfig => ({ ...member, id: nodeId(member.id), zone: member.zone ?? member.id }))
+    .sort((a, b) => (a.id < b.id ? -1 : 1));
+  const own = members.find((member) => member.id === node);
+  if (own === undefined) {
+    problems.push({
+      paths: [['node'], ['members']],
+      message: `is ${node}, but members has ${members.map((member) => member.id).join(', ')}: add it there or choose one of these`,
+    });
+    return undefined;
+  }
+  const { cluster, listen, storage, log } = settings;
+  const replication = cluster.replication ?? Math.min(3, members.length);
+  const resolveWithId: ResolvePath = (field, text) => resolvePath(field, text.replaceAll('{id}', node));
+  return {
+    ...settings,
+    cluster: { ...cluster, replication },
+    node,
+    members,
+    buckets: settings.buckets
+      .map((bucket) => completeBucket(bucket, replication))
+      .sort((a, b) => (a.name < b.name ? -1 : 1)),
+    listen: { ...listen, host: listen.host ?? own.host },
+    tls: completeTls(settings.tls, resolveWithId),
+    access: completeAccess(settings.access, resolveWithId),
+    storage: {
+      ...storage,
+      path: storage.path === undefined ? `./data/${node}` : resolvePath(['storage', 'path'], storage.path),
+    },
+    log: { ...log, format: log.format ?? (isTerminal ? 'pretty' : 'json') },
+  };
+}
+
+function completeBucket(bucket: Settings['buckets'][number], clusterReplication: number): Bucket {
+  return {
+    ...bucket,
+    replication: bucket.replication ?? clusterReplication,
+    ...(bucket.conflictPolicy === 'linearizable' && {
+      readLevel: 'linearizable',
+      writeLevel: 'linearizable',
+    }),
+  };
+}
+
+function completeTls(tls: Settings['tls'], resolvePath: ResolvePath): TlsConfig {
+  const { certificate, key, ca } = tls;
+  const clients = tls.clients ?? (certificate === undefined ? 'off' : 'required');
+  return {
+    ...tls,
+    certificate: certificate && resolvePath(['tls', 'certificate'], certificate),
+    key: key && resolvePath(['tls', 'key'], key),
+    ca: ca && resolvePath(['tls', 'ca'], ca),
+    clients,
+    metrics: tls.metrics ?? clients,
+    peers: tls.peers ?? (certificate === undefined || ca === undefined ? 'off' : 'required'),
+  };
+}
+
+function completeAccess(access: Settings['access'], resolvePath: ResolvePath): AccessConfig {
+  const { issuer, audience, keys } = access.jwt;
+  const hasJwt = issuer !== undefined && audience !== undefined && keys !== undefined;
+  return {
+    ...access,
+    jwt: hasJwt
+      ? {
+          ...access.jwt,
+          issuer,
+          audience,
+          keys: isUrl(keys) ? keys : resolvePath(['access', 'jwt', 'keys'], keys),
+        }
+      : undefined,
+    auditLog: access.auditLog && resolvePath(['access', 'audit_log'], access.auditLog),
+  };
+}

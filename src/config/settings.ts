@@ -1,0 +1,600 @@
+/**
+ * Declares every setting: its name in the configuration file, its type, its bounds, its default and its description. The `Config` type,
+ * the environment variables and `docs/reference/configuration.md` all derive from this file. `relations.ts` has the constraints
+ * between settings.
+ *
+ * The doc comments become the reference page, so write them for operators. Use `@default` only to describe a default that the schema
+ * doesn't have. The `@remarks` of a list introduce the table of its fields.
+ */
+
+import * as z from 'zod';
+import { hostProblem } from './host.ts';
+
+const kib = 1024;
+const mib = 1024 * kib;
+const gib = 1024 * mib;
+const hourMs = 3_600_000;
+const dayMs = 24 * hourMs;
+
+const readLevels = [
+  'one',
+  'two',
+  'three',
+  'quorum',
+  'all',
+  'local-one',
+  'local-quorum',
+  'each-quorum',
+  'linearizable',
+] as const;
+
+const integer = (min: number, max: number) => z.int().min(min).max(max);
+const port = () => integer(1, 65_535);
+const text = () => z.string().min(1);
+const requirement = () => z.enum(['off', 'optional', 'required']);
+
+// IDs appear in file names, metrics and tokens, so they can't contain characters that need quoting.
+const id = () =>
+  z
+    .string()
+    .regex(
+      /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/,
+      'must be 1 to 63 of a-z, 0-9 and -, neither first nor last -',
+    );
+
+const host = () =>
+  z.string().check(({ value, issues }) => {
+    const message = hostProblem(value);
+    if (message !== undefined) issues.push({ code: 'custom', input: value, message });
+  });
+
+// A file may omit a whole section, so each of its fields must be optional or have a default.
+const section = <Fields extends z.ZodRawShape>(fields: Fields) =>
+  z.strictObject(fields).prefault({} as never);
+
+const list = <Fields extends z.ZodRawShape>(itemsMax: number, fields: Fields) =>
+  z.array(z.strictObject(fields)).max(itemsMax).default([]);
+
+/** The schema of a configuration file. */
+export const settings = z.strictObject({
+  /** These settings identify the cluster and are chosen when you create it. */
+  cluster: section({
+    /**
+     * The name of the cluster. Nodes reject peers and contexts from a cluster with a different ID. Use 1 to 63 characters from `a-z`, `0-9`
+     * and `-`.
+     */
+    id: id().default('kindred'),
+    /**
+     * The replication factor (N). More replicas tolerate [more failures](docs/concepts/consistency.md) and use proportionally more disk
+     * space. `QUORUM` requests succeed with up to floor((N - 1) / 2) replicas down.
+     * @default 3, or the number of members if there are fewer
+     */
+    replication: integer(1, 15).optional(),
+    /**
+     * The number of partitions (Q) of the hash ring, a power of two from 8 to 65,536. More partitions spread the load more evenly but
+     * enlarge the placement table. Plan for at least 40 per node, such as 16,384 for 100 nodes.
+     */
+    partitions: integer(8, 65_536)
+      .refine((count) => (count & (count - 1)) === 0, 'must be a power of two')
+      .default(4096),
+  }),
+
+  /**
+   * The ID of the member that this process runs as.
+   * @default the only member, if there is just one
+   */
+  node: id().optional(),
+
+  /**
+   * All members of the cluster, including this node. A cluster has 1 to 1,000 members.
+   * @default one member, `n1` on 127.0.0.1
+   * @remarks Each entry describes one node. On the command line, pass `--member id@host[:client[:peer[:http]]][/zone][*weight]` once for
+   * each node.
+   */
+  members: list(1000, {
+    /** The permanent name of the node, which determines its positions on the ring. Use 1 to 63 characters from `a-z`, `0-9` and `-`. */
+    id: id(),
+    /** The host name or IP address that peers and clients connect to, without a port. */
+    host: host(),
+    /** The gRPC port for clients. */
+    client_port: port().default(7400),
+    /** The gRPC port for other nodes. Never expose it to clients. */
+    peer_port: port().default(7500),
+    /** The HTTP port for `/metrics`, `/healthz` and `/readyz`. */
+    http_port: port().default(7600),
+    /**
+     * The node's failure domain, such as a host, a rack or an availability zone. Kindred spreads the replicas of a key across zones. Give
+     * nodes on the same machine the same zone, or that machine may hold two replicas of a key.
+     * @default the member's ID
+     */
+    zone: z
+      .string()
+      .regex(/^[a-zA-Z0-9_.-]{1,63}$/, 'must be 1 to 63 of a-z, A-Z, 0-9, _, . and -')
+      .optional(),
+    /** The node's share of the keys relative to other members, from 0.1 to 10. The node gets 160 ring positions per unit of weight. */
+    weight: z.number().min(0.1).max(10).default(1),
+  }),
+
+  /**
+   * Members of a running cluster that this node contacts in order to [be added](docs/operating/growing.md). A joining node ignores
+   * `buckets`, `cluster` and the other entries of `members`. However, if you set `cluster.id`, it must match the cluster's ID.
+   * @remarks Each entry is the address of a member of a running cluster.
+   */
+  join: list(100, {
+    /** The host name or IP address of the member. */
+    host: host(),
+    /** The member's peer port. */
+    peer_port: port().default(7500),
+  }),
+
+  /**
+   * The buckets of a new cluster, at most 1,000.
+   * @default only the bucket `default`
+   * @remarks Each entry describes one bucket. The bucket `default` always exists, so list it only to change its settings. Buckets don't
+   * inherit settings from `default`. [Bucket types](docs/concepts/bucket-types.md) and [Consistency](docs/concepts/consistency.md) explain
+   * the choices.
+   */
+  buckets: list(1000, {
+    /** The name of the bucket. Use 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. */
+    name: z.string().regex(/^[a-z0-9_.-]{1,64}$/, 'must be 1 to 64 of a-z, 0-9, _, . and -'),
+    /**
+     * The bucket's replication factor (N). In a configuration file, it can't exceed `cluster.replication`.
+     * @default the value of `cluster.replication`
+     */
+    replication: integer(1, 15).optional(),
+    /**
+     * The consistency level of reads that don't specify one: `one`, `two`, `three`, `quorum`, `all`, `local-one`, `local-quorum` or
+     * `each-quorum`.
+     */
+    read_level: z.enum(readLevels).default('quorum'),
+    /** The consistency level of writes that don't specify one. It can be any read level, or `any`. */
+    write_level: z.enum(['any', ...readLevels]).default('quorum'),
+    /**
+     * What an acknowledged write guarantees. With `sync-quorum`, every replica that counts toward the level has synced it to disk. With
+     * `sync-one`, the coordinating replica has. A `buffered` write survives a process crash but not a machine crash.
+     */
+    durability: z.enum(['buffered', 'sync-one', 'sync-quorum']).default('sync-quorum'),
+    /** Whether fallback nodes count toward a write's consistency level. They count with `sloppy`, but not with `strict`. */
+    handoff: z.enum(['strict', 'sloppy']).default('strict'),
+    /**
+     * How the bucket handles concurrent writes. `siblings` keeps all of them. `last-write-wins` keeps the one with the latest timestamp and
+     * silently discards the rest. [`linearizable`](docs/develop/linearizable.md) orders all writes and has its own consistency level.
+     */
+    conflict_policy: z.enum(['siblings', 'last-write-wins', 'linearizable']).default('siblings'),
+    /** What a write without a context does to an existing value: `overwrite`, `add-sibling` or `reject`. */
+    blind_write: z.enum(['overwrite', 'add-sibling', 'reject']).default('overwrite'),
+    /** The number of siblings at which the node starts to count and log the reads and writes of a key. */
+    siblings_warn: integer(2, 1000).default(25),
+    /**
+     * The maximum number of siblings. Kindred rejects a client write that would exceed it, but never a merge between replicas. It must be
+     * at least `siblings_warn`.
+     */
+    siblings_max: integer(2, 1000).default(100),
+    /**
+     * The TTL of puts that don't specify an expiry. Without it, values stay until they are deleted.
+     * @default none
+     */
+    ttl_ms: integer(1, 10 * 365 * dayMs).optional(),
+    /** The maximum size of a value, up to 1 MiB. */
+    value_bytes_max: integer(1, mib).default(mib),
+  }),
+
+  /** These settings control how the node accepts connections. */
+  listen: section({
+    /**
+     * The address that all three ports bind to. In a container, use `0.0.0.0` or `::`.
+     * @default the member's `host`
+     */
+    host: host().optional(),
+    /**
+     * The HTTP/2 implementation that serves clients. `own` is Kindred's implementation. `node` is the `node:http2` module of Node.js, which
+     * uses several times as much CPU per call. Try `node` if a client has problems with `own`.
+     */
+    http2: z.enum(['own', 'node']).default('own'),
+  }),
+
+  /**
+   * These settings [enable TLS](docs/operating/security.md). All files are in PEM format. Kindred replaces `{id}` in a path with the node's
+   * ID, so that all nodes can share one configuration file.
+   */
+  tls: section({
+    /**
+     * The file with the node's certificate, followed by any intermediate certificates. Without a certificate, no port uses TLS.
+     * @default none
+     */
+    certificate: text().optional(),
+    /**
+     * The file with the certificate's private key.
+     * @default none
+     */
+    key: text().optional(),
+    /**
+     * The file with the root or intermediate CAs that sign the certificates of nodes and clients. It can hold several CAs, for example
+     * during a rotation.
+     * @default none
+     */
+    ca: text().optional(),
+    /**
+     * Whether the client port uses TLS: `off`, `optional` or `required`. `optional` also accepts plaintext, which is useful while clients
+     * migrate.
+     * @default `required` with a certificate, otherwise `off`
+     */
+    clients: requirement().optional(),
+    /**
+     * Whether clients must present a certificate: `off`, `optional` or `required`. `optional` verifies a certificate if the client presents
+     * one.
+     */
+    client_certificates: requirement().default('off'),
+    /**
+     * Whether `/metrics` uses TLS: `off`, `optional` or `required`. It uses the same certificates as the client port. `/healthz` and
+     * `/readyz` stay open to all callers.
+     * @default the value of `tls.clients`
+     */
+    metrics: requirement().optional(),
+    /**
+     * Whether nodes use mutual TLS with each other. To enable it in a running cluster, move all nodes from `off` through each of these
+     * steps: `optional` accepts TLS but connects in plaintext, `preferred` accepts plaintext but connects with TLS, and `required` allows
+     * only TLS.
+     * @default `required` with a certificate and `tls.ca`, otherwise `off`
+     */
+    peers: z.enum(['off', 'optional', 'preferred', 'required']).optional(),
+    /**
+     * The URI or DNS name that a node's certificate must contain, such as `{id}.db.example.com`. Kindred replaces `{cluster}` and `{id}`
+     * with the IDs of the cluster and the node. The default matches the certificates from `kindred certs`.
+     */
+    node_name: text().includes('{id}').default('kindred://{cluster}/node/{id}'),
+    /** How often the node checks the files for changes. New connections use the new files. */
+    reload_ms: integer(10, hourMs).default(10_000),
+  }),
+
+  /**
+   * These are a node's own settings for [access control](docs/operating/access-control.md). Roles and identities are part of the cluster
+   * map, and you manage them with `kindred access`.
+   */
+  access: section({
+    /**
+     * Whether callers on the same machine have full access without a token. Use it to recover after you lose the last administrator token.
+     * If a proxy runs on the same machine, all of its clients get full access too.
+     */
+    trust_loopback: z.boolean().default(false),
+    /** The settings for JSON Web Tokens (RFC 7519) from an external identity provider. */
+    jwt: section({
+      /**
+       * The `iss` claim that a JSON Web Token must have. To accept tokens from an identity provider, set `issuer`, `audience` and `keys`
+       * together.
+       * @default none
+       */
+      issuer: text().optional(),
+      /**
+       * The audience that the token's `aud` claim must include.
+       * @default none
+       */
+      audience: text().optional(),
+      /**
+       * The file or `https` URL with the provider's keys, as a JWKS or a SPIFFE bundle. The node reloads the keys while it runs.
+       * @default none
+       */
+      keys: text().optional(),
+      /** The claim that holds the name of the identity. */
+      identity_claim: text().default('sub'),
+    }),
+    /**
+     * The file for the audit log. Kindred replaces `{id}` in the path with the node's ID.
+     * @default none
+     */
+    audit_log: text().optional(),
+    /** Whether the audit log also has a line for every write. */
+    audit_writes: z.boolean().default(false),
+  }),
+
+  /** These settings control where and how the node stores records. */
+  storage: section({
+    /**
+     * The storage engine, which is fixed for each data directory. `lsm` (LevelDB) is compact and writes small values fast. `btree` (LMDB)
+     * has larger files and suits frequently written values of 10 KiB or more; see [Performance](docs/reference/performance.md). `memory`
+     * loses all data when the process exits.
+     */
+    engine: z.enum(['lsm', 'btree', 'memory']).default('lsm'),
+    /**
+     * The data directory, which no other node may use. A node that finds it empty starts as a new store. Kindred expands a leading `~/`,
+     * but not variables such as `$HOME`.
+     * @default `./data/<node>`
+     */
+    path: text().optional(),
+    /**
+     * What the node verifies before it opens the store. `full` checks every checksum and the tree structure at about 300 MB per second, and
+     * the node doesn't start if it finds corruption. `quick` checks only the logs and suits very large stores. With `quick`, corruption
+     * elsewhere shows up later as missing or corrupt records, and it can crash the `btree` engine.
+     */
+    integrity_check: z.enum(['full', 'quick']).default('full'),
+    /** The size of the in-memory cache of frequently read records. The default holds about 90,000 small records. 0 disables the cache. */
+    record_cache_bytes: integer(0, 64 * gib).default(64 * mib),
+  }),
+
+  /** These settings limit how long requests and shutdown can take. */
+  timeouts: section({
+    /**
+     * The timeout for requests that have no deadline. A longer timeout waits out slow replicas. A shorter one turns brief stalls into
+     * writes with an unknown outcome.
+     */
+    request_ms: integer(10, hourMs).default(5000),
+    /**
+     * The longest deadline that a client can request. The node shortens longer deadlines to this value. It must be at least
+     * `timeouts.request_ms`.
+     */
+    request_ms_max: integer(10, hourMs).default(10_000),
+    /**
+     * How long before the client's deadline the node gives up, so that its error details still reach the client. The node uses 5% of the
+     * deadline if that is longer. Allow at least one round trip to the farthest client. The margin must be less than half of
+     * `timeouts.request_ms`.
+     */
+    deadline_margin_ms: integer(0, 60_000).default(50),
+    /** How long the node waits for requests in flight after SIGTERM. Give your process manager a longer stop timeout than this. */
+    drain_ms: integer(0, hourMs).default(10_000),
+  }),
+
+  /**
+   * These settings limit requests, connections and the load on one node. [Limits](docs/reference/limits.md) describes what happens when a
+   * client exceeds them.
+   */
+  limits: section({
+    /** The maximum key size. It can't exceed 1,024 bytes, because of a limit in the `btree` engine. */
+    key_bytes_max: integer(1, 1024).default(1024),
+    /** The maximum combined size of a value's content type and metadata. */
+    metadata_bytes_max: integer(0, 64 * kib).default(4 * kib),
+    /**
+     * The maximum encoded size of a record, including all siblings. It must be at least twice the largest `value_bytes_max` of any bucket,
+     * so that two concurrent writes fit.
+     */
+    record_bytes_max: integer(kib, 64 * mib).default(8 * mib),
+    /** The maximum number of items in a batch. */
+    batch_items_max: integer(1, 100_000).default(1000),
+    /** The maximum encoded size of a batch. */
+    batch_bytes_max: integer(kib, 64 * mib).default(4 * mib),
+    /**
+     * The maximum size of a gRPC message from a client. It must be at least 64 KiB larger than both the largest batch and the largest
+     * value. Each open stream can buffer one message of this size.
+     */
+    message_bytes_max: integer(64 * kib, 128 * mib).default(5 * mib),
+    /**
+     * The maximum size of a call's request headers, including the access token. The default fits a token that lists several hundred groups.
+     */
+    header_bytes_max: integer(kib, 64 * kib).default(32 * kib),
+    /**
+     * The maximum number of unfinished TLS handshakes and rejected connections on one port, capped at half of `limits.connections_max`. At
+     * the limit, the node closes the oldest one. Keep in mind that all clients may reconnect at once after a restart.
+     */
+    handshakes_max: integer(1, 100_000).default(500),
+    /** How long a TLS handshake can take, and how long a rejected connection stays open. */
+    handshake_ms_max: integer(100, 60_000).default(5000),
+    /** The maximum number of concurrent calls on one client connection. */
+    streams_per_connection_max: integer(1, 100_000).default(100),
+    /** The maximum number of client connections. The node closes additional connections as they open. */
+    connections_max: integer(1, 100_000).default(1000),
+    /** How long a connection can be idle before the node closes it gracefully. */
+    connection_idle_ms: integer(1000, dayMs).default(300_000),
+    /**
+     * How old a connection can get before the node closes it gracefully, which lets load balancers redistribute clients. Calls then have 30
+     * seconds to finish, and the node ends long-lived streams after 15 seconds.
+     */
+    connection_age_ms: integer(1000, dayMs).default(3_600_000),
+    /**
+     * The maximum number of requests in flight. The node rejects additional requests with `RESOURCE_EXHAUSTED`. To size it, multiply your
+     * throughput by your highest normal latency.
+     */
+    requests_in_flight_max: integer(1, 1_000_000).default(4096),
+    /**
+     * How long a request can wait in the queue of an overloaded node before it is rejected with `RESOURCE_EXHAUSTED`. A lower value gives
+     * faster responses under overload and rejects more requests. Bursts of up to 100 ms are never rejected.
+     */
+    queue_ms_max: integer(1, 60_000).default(100),
+    /**
+     * The maximum total size of the requests in flight. A quarter of the process's memory is a good value. It must be at least
+     * `limits.message_bytes_max`.
+     */
+    bytes_in_flight_max: integer(mib, 64 * gib).default(256 * mib),
+    /** The maximum number of operations in flight on one `Pipeline` stream. At the limit, the node stops reading from the stream. */
+    pipeline_operations_max: integer(1, 100_000).default(1024),
+  }),
+
+  /** This setting limits [counters, sets and maps](docs/develop/data-types.md). */
+  data_types: section({
+    /**
+     * The maximum total number of members and fields in one CRDT, up to 10,000. Large values are slower to update, because each update
+     * rewrites the whole value.
+     */
+    members_max: integer(1, 10_000).default(1000),
+  }),
+
+  /** These settings control the connections between nodes. */
+  peers: section({
+    /**
+     * The maximum amount of data queued for one peer. When the queue is full, sends fail immediately. It must be at least
+     * `peers.frame_bytes_max`.
+     */
+    queue_bytes_max: integer(mib, 4 * gib).default(64 * mib),
+    /**
+     * The maximum size of a frame between nodes. It must be at least (N + 1) × `limits.record_bytes_max` + 64 KiB, because replicas never
+     * reject the merge of concurrent writes.
+     */
+    frame_bytes_max: integer(mib, 256 * mib).default(40 * mib),
+    /** The initial delay before the node reconnects to a peer. The delay doubles after each attempt, with jitter. */
+    reconnect_ms: integer(1, 60_000).default(100),
+    /**
+     * The maximum delay between reconnection attempts. A peer that has recovered may wait this long for a connection. It must be at least
+     * `peers.reconnect_ms`.
+     */
+    reconnect_ms_max: integer(1, hourMs).default(5000),
+  }),
+
+  /** Nodes exchange heartbeats to detect failures. */
+  heartbeat: section({
+    /** The interval between heartbeats to each peer. */
+    interval_ms: integer(10, 60_000).default(500),
+  }),
+
+  /** The [failure detector](docs/internals/failure-detection.md) computes a suspicion level, phi, that rises while a peer is silent. */
+  failure_detector: section({
+    /**
+     * The phi at which a peer becomes suspect, so that reads prefer other replicas. A phi of 5 means that only one heartbeat in 100,000 is
+     * this late.
+     */
+    suspect_phi: z.number().min(1).max(100).default(5),
+    /**
+     * The phi at which a peer is declared failed, unless an indirect probe reaches it. A higher value causes fewer false alarms but detects
+     * failures later. It must be at least `failure_detector.suspect_phi`.
+     */
+    failed_phi: z.number().min(1).max(100).default(8),
+    /**
+     * How much extra silence the detector tolerates, to allow for process pauses, load and packet loss. A silent peer becomes suspect after
+     * about this time plus 900 ms. It must be at least `heartbeat.interval_ms`.
+     */
+    acceptable_pause_ms: integer(10, hourMs).default(2000),
+    /**
+     * The minimum standard deviation that the detector assumes for heartbeat intervals. With a lower value, a brief delay can make a very
+     * regular peer suspect.
+     */
+    deviation_ms_min: integer(1, 60_000).default(100),
+    /** The number of heartbeat intervals that the detector remembers for each peer. The default covers about eight minutes. */
+    samples_max: integer(10, 100_000).default(1000),
+    /** The timeout for an indirect probe of a suspect peer. Allow at least one and a half round trips. */
+    probe_timeout_ms: integer(10, 60_000).default(500),
+    /**
+     * How long a peer can stay suspect if other nodes can reach it but this node can't. After that, this node treats it as failed. It must
+     * be at least `failure_detector.probe_timeout_ms`.
+     */
+    suspicion_ms: integer(10, hourMs).default(5000),
+    /**
+     * The number of peers that a node monitors directly when the cluster has more than twice this many members. For the remaining peers, it
+     * relies on other nodes. A higher value costs more heartbeats and gives each failure more observers.
+     */
+    watched_max: integer(4, 64).default(32),
+  }),
+
+  /** Nodes use gossip to spread their own state and the failures that they detect. */
+  gossip: section({
+    /**
+     * The average interval between gossip rounds, which varies randomly by up to 50%. A shorter interval spreads changes faster and sends
+     * more messages.
+     */
+    interval_ms: integer(10, hourMs).default(1000),
+    /** The maximum size of a gossip message. Updates that don't fit are sent in later rounds, oldest first. */
+    message_bytes_max: integer(16 * kib, mib).default(64 * kib),
+    /**
+     * The IDs of members that nodes contact slightly more often, so that separated groups of nodes find each other. If the list is empty,
+     * Kindred uses the first three members by ID.
+     */
+    seeds: z.array(id()).max(1000).default([]),
+  }),
+
+  /** A node keeps [hints](docs/concepts/staying-in-sync.md) for replicas that are unavailable, and replays them later. */
+  hints: section({
+    /**
+     * The maximum total size of the hints on this node. At the limit, the node rejects writes that need a hint to reach their consistency
+     * level, and leaves other missed writes to anti-entropy. A higher limit covers longer outages.
+     */
+    bytes_max: integer(0, 1024 * gib).default(gib),
+    /**
+     * How long the node keeps a hint before it drops the hint and leaves the repair to anti-entropy. Hints that counted toward a write's
+     * consistency level don't expire.
+     */
+    age_ms_max: integer(1_000, 30 * dayMs).default(3 * hourMs),
+    /**
+     * How fast this node replays hints to a replica that has recovered. All peers replay at the same time. A higher rate syncs the replica
+     * sooner but leaves less of its disk bandwidth for clients.
+     */
+    replay_bytes_per_second: integer(1_024, gib).default(16 * mib),
+  }),
+
+  /** These settings trade extra read work for lower latency and faster repair. */
+  reads: section({
+    /**
+     * When a replica takes this many times its usual latency to respond, the coordinator sends a hedged read to one more replica. A lower
+     * factor reduces tail latency and causes more reads. 0 disables hedging.
+     */
+    hedge_factor: z.number().min(0).max(100).default(3),
+    /** The minimum delay before a hedged read. */
+    hedge_ms_min: integer(0, 60_000).default(5),
+    /** The probability, from 0 to 1, that a read below `QUORUM` triggers a background read repair of all replicas. */
+    repair_chance: z.number().min(0).max(1).default(0.01),
+  }),
+
+  /**
+   * These settings limit hint replay, repair and anti-entropy. Background work
+   * [slows down automatically](docs/adr/0017-background-work-yields-but-never-starves.md) when clients keep the node busy.
+   */
+  background: section({
+    /**
+     * The combined bandwidth of hint replay and repair. Anti-entropy has a separate budget of the same size. A higher limit syncs replicas
+     * sooner but leaves less disk and network bandwidth for clients.
+     */
+    bytes_per_second: integer(kib, 1024 * gib).default(32 * mib),
+    /**
+     * The same limit in keys, which matters for small records. Merkle tree rebuilds and scans can read 20 times as many keys. This setting
+     * also determines the speed of [membership changes](docs/operating/growing.md).
+     */
+    keys_per_second: integer(1, 100_000_000).default(10_000),
+    /** The fraction of both limits that background work keeps when clients saturate the node. With 1, background work never slows down. */
+    share_min: z.number().min(0.001).max(1).default(0.05),
+  }),
+
+  /** [Anti-entropy](docs/internals/anti-entropy.md) finds and repairs differences between replicas in the background. */
+  anti_entropy: section({
+    /**
+     * Whether this node starts anti-entropy exchanges automatically. Without them, some differences are never repaired and tombstones are
+     * never collected. The node still maintains its Merkle trees and responds to its peers.
+     */
+    enabled: z.boolean().default(true),
+    /**
+     * The approximate interval between exchanges with each peer. A shorter interval repairs differences sooner. Each exchange costs a few
+     * hundred bytes and an fsync, even if nothing differs.
+     */
+    interval_ms: integer(10, dayMs).default(10_000),
+    /**
+     * How often the node rebuilds each Merkle tree from disk. A shorter interval finds disk corruption sooner, but each cycle reads all the
+     * data.
+     */
+    rebuild_interval_ms: integer(1000, 400 * dayMs).default(7 * dayMs),
+  }),
+
+  /** This setting controls the garbage collection of deleted and expired values. */
+  tombstones: section({
+    /**
+     * The minimum time that a node keeps a tombstone, counted only while the node runs. A longer grace period uses more disk space, and a
+     * shorter one leaves less time for delayed messages. It must be at least `timeouts.request_ms_max` plus 10 seconds, and at least four
+     * times `hints.age_ms_max`. A node that is down for longer keeps its data, because garbage collection of its partitions waits for it.
+     */
+    grace_ms: integer(1_000, 400 * dayMs).default(dayMs),
+  }),
+
+  /** A node keeps a log of recent changes so that an interrupted [watch](docs/develop/watches.md) can resume. */
+  watch: section({
+    /**
+     * The memory for the change log. The default holds about a million keys, and the log uses no memory until a client starts a watch. A
+     * client that falls further behind receives a gap.
+     */
+    log_bytes: integer(mib, 64 * gib).default(64 * mib),
+    /** How long the node keeps the change log after the last watch ends. */
+    keep_ms: integer(1_000, 7 * dayMs).default(2 * hourMs),
+  }),
+
+  /** This setting limits how far a node trusts the clocks of its peers. */
+  clock: section({
+    /** If a peer's clock is ahead by more than this, the node reports it and doesn't advance its own clock to match. */
+    ahead_ms_max: integer(1, hourMs).default(10_000),
+  }),
+
+  /** These settings control the node's log. */
+  log: section({
+    /** The lowest severity to log: `fatal`, `error`, `warn`, `info`, `debug`, `trace` or `silent`. `debug` logs every connection. */
+    level: z.enum(['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent']).default('info'),
+    /**
+     * The log format: `pretty` for people, or `json` for log collectors.
+     * @default `pretty` on a terminal, otherwise `json`
+     */
+    format: z.enum(['pretty', 'json']).optional(),
+  }),
+});
+
+/** The validated settings with the names that the file uses. Defaults that depend on other settings are still missing. */
+export type RawConfig = z.output<typeof settings>;
