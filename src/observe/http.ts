@@ -10,7 +10,7 @@ import {
   type Server as NetServer,
   type Socket,
 } from 'node:net';
-import { METRICS_CONTENT_TYPE } from './metrics.ts';
+import { metricsContentType } from './metrics.ts';
 
 /** Whether this node can serve requests now, and if not, why. */
 export type Readiness = { readonly kind: 'ready' } | { readonly kind: 'unready'; readonly reason: string };
@@ -48,9 +48,8 @@ export interface HttpPort {
 }
 
 export const httpConnectionsMax = 64;
-const HEADER_BYTES_MAX = 8192;
-const REQUEST_MS_MAX = 5000;
-const TEXT = 'text/plain; charset=utf-8';
+const headerBytesMax = 8192;
+const requestMsMax = 5000;
 
 /** Opens the port. Rejects with the system's error (`EADDRINUSE`, `EACCES`) when it cannot be bound. */
 export async function startHttp(
@@ -68,10 +67,10 @@ export async function startHttp(
   const strangers = new WeakMap<Socket, Stranger>();
   const server = createServer(
     {
-      maxHeaderSize: HEADER_BYTES_MAX,
-      requestTimeout: REQUEST_MS_MAX,
-      headersTimeout: REQUEST_MS_MAX,
-      keepAliveTimeout: REQUEST_MS_MAX,
+      maxHeaderSize: headerBytesMax,
+      requestTimeout: requestMsMax,
+      headersTimeout: requestMsMax,
+      keepAliveTimeout: requestMsMax,
       connectionsCheckingInterval: 1000,
     },
     (request, response) => {
@@ -80,7 +79,7 @@ export async function startHttp(
       if (stranger !== undefined) response.setHeader('Connection', 'close');
       answer(request, response, metricsText, dependencies.readiness, stranger).catch((error: Error) => {
         if (response.headersSent) response.destroy();
-        else reply(request, response, 500, TEXT, `${error.message}\n`);
+        else reply(response, 500, `${error.message}\n`);
       });
     },
   );
@@ -143,7 +142,7 @@ async function answer(
     response.setHeader('Allow', 'GET, HEAD');
     // The body is not read: the connection ends with the answer.
     response.setHeader('Connection', 'close');
-    reply(request, response, 405, TEXT, 'only GET and HEAD\n');
+    reply(response, 405, 'only GET and HEAD\n');
     return;
   }
   const path = request.url?.split('?', 1)[0];
@@ -151,36 +150,35 @@ async function answer(
     case '/metrics':
       if (stranger !== undefined) {
         stranger.report?.();
-        reply(request, response, 403, TEXT, `${stranger.problem}\n`);
+        reply(response, 403, `${stranger.problem}\n`);
         return;
       }
-      reply(request, response, 200, METRICS_CONTENT_TYPE, await metricsText());
+      reply(response, 200, await metricsText(), metricsContentType);
       return;
     case '/healthz':
-      reply(request, response, 200, TEXT, 'alive\n');
+      reply(response, 200, 'alive\n');
       return;
     case '/readyz': {
       const state = readiness();
-      if (state.kind === 'ready') reply(request, response, 200, TEXT, 'ready\n');
-      else reply(request, response, 503, TEXT, `not ready: ${state.reason}\n`);
+      if (state.kind === 'ready') reply(response, 200, 'ready\n');
+      else reply(response, 503, `not ready: ${state.reason}\n`);
       return;
     }
     default:
-      reply(request, response, 404, TEXT, 'not found; try /metrics, /healthz or /readyz\n');
+      reply(response, 404, 'not found; try /metrics, /healthz or /readyz\n');
   }
 }
 
 function reply(
-  request: IncomingMessage,
   response: ServerResponse,
   status: number,
-  type: string,
   body: string,
+  type = 'text/plain; charset=utf-8',
 ): void {
   response.writeHead(status, {
     'Content-Type': type,
     'Content-Length': Buffer.byteLength(body),
     'Cache-Control': 'no-store',
   });
-  response.end(request.method === 'HEAD' ? undefined : body);
+  response.end(response.req.method === 'HEAD' ? undefined : body);
 }

@@ -5,9 +5,6 @@
 
 import type { Metric, Registry } from 'prom-client';
 
-/** Values of labels by name. */
-export type Labels = Readonly<Record<string, string>>;
-
 /** One time series that only grows. */
 export interface CounterSeries {
   /** Adds `by`, default 1. Never negative. */
@@ -19,184 +16,189 @@ export interface HistogramSeries {
   observe(value: number): void;
 }
 
-/** Label values are joined by this to find a series again. */
-const SEPARATOR = '\u0000';
-
-interface Sample {
-  readonly labels: Labels;
-  readonly value: number;
-}
-
-/** Labels as a scrape shows them, without the braces. */
-function labelText(labels: Labels): string {
-  const escaped = (value: string): string =>
-    value.replaceAll('\\', '\\\\').replaceAll('\n', '\\n').replaceAll('"', '\\"');
-  return Object.entries(labels)
-    .map(([name, value]) => `${name}="${escaped(value)}"`)
-    .join(',');
-}
-
-/** A family of series under one name. A series is made once with `with(...)`, kept by its user, and then costs nothing. */
-export abstract class Family<Series = unknown> {
+/** The part of a metric that `docs/reference/metrics.md` shows. */
+export interface Declaration {
   readonly name: string;
   readonly help: string;
-  abstract readonly type: 'counter' | 'histogram' | 'gauge';
-  readonly aggregator: string = 'sum';
+  readonly type: 'counter' | 'histogram' | 'gauge';
   readonly labelNames: readonly string[];
-  private readonly seriesMax: number;
-  protected readonly children: Map<string, { readonly labels: string; readonly series: Series }> = new Map();
+}
 
-  constructor(name: string, help: string, labelNames: readonly string[], seriesMax: number) {
-    this.name = name;
-    this.help = help;
-    this.labelNames = labelNames;
-    this.seriesMax = seriesMax;
+interface Series {
+  /** The lines of this series in a scrape, each with a line break before it. `labels` is their text without the braces. */
+  text(name: string, labels: string): string;
+}
+
+/** Label values come from requests and peers, so the number of series in a family needs a limit. */
+const seriesMax = 5000;
+
+abstract class Instrument {
+  /** The key in the registry. */
+  readonly name: string;
+  readonly declaration: Declaration;
+
+  constructor(declaration: Declaration) {
+    this.name = declaration.name;
+    this.declaration = declaration;
+  }
+}
+
+/** The series of one metric, which differ in their label values. */
+export class Family<Child extends Series = Series> extends Instrument {
+  readonly #create: () => Child;
+  readonly #children = new Map<string, { readonly labels: string; readonly series: Child }>();
+
+  constructor(declaration: Declaration, create: () => Child) {
+    super(declaration);
+    this.#create = create;
   }
 
-  /** The series with these label values, in the order of the names. Beyond the bound all share one whose labels say `other`. */
-  with(...values: readonly string[]): Series {
-    const key = values.join(SEPARATOR);
-    const found = this.children.get(key);
+  /** The series with these label values, in the order of their names. Series beyond the limit share the label values `other`. */
+  with(...values: readonly string[]): Child {
+    const key = values.length === 1 ? (values[0] as string) : values.join('\0');
+    const found = this.#children.get(key);
     if (found !== undefined) return found.series;
-    if (this.children.size >= this.seriesMax && values.some((value) => value !== 'other')) {
-      return this.with(...this.labelNames.map(() => 'other'));
+    const { labelNames } = this.declaration;
+    if (this.#children.size >= seriesMax && values.some((value) => value !== 'other')) {
+      return this.with(...labelNames.map(() => 'other'));
     }
-    const labels = Object.fromEntries(this.labelNames.map((name, index) => [name, values[index] ?? '']));
-    const series = this.create();
-    this.children.set(key, { labels: labelText(labels), series });
+    const labels = labelNames.map((name, index) => `${name}="${escaped(values[index] ?? '')}"`).join(',');
+    const series = this.#create();
+    this.#children.set(key, { labels, series });
     return series;
   }
 
-  /** The lines of a scrape for one series after the other, each line with a line break before it. */
+  /** The text of a scrape: the header, and then one piece for each series. */
   *texts(): Iterable<string> {
-    for (const { labels, series } of this.children.values()) yield this.text(labels, series);
+    const { name, help, type } = this.declaration;
+    yield `# HELP ${name} ${help}\n# TYPE ${name} ${type}`;
+    for (const { labels, series } of this.#children.values()) yield series.text(name, labels);
+  }
+}
+
+class Count implements CounterSeries, Series {
+  total = 0;
+
+  add(by = 1): void {
+    this.total += by;
   }
 
-  protected abstract create(): Series;
-  /** `labels`: as text. */
-  protected abstract text(labels: string, series: Series): string;
+  text(name: string, labels: string): string {
+    return `\n${name}${inBraces(labels)} ${this.total}`;
+  }
+}
+
+class Distribution implements HistogramSeries, Series {
+  readonly #bounds: readonly number[];
+  /** The count of each bucket, not cumulative. The last bucket is above all bounds. */
+  readonly #counts: Float64Array;
+  #sum = 0;
+
+  constructor(bounds: readonly number[]) {
+    this.#bounds = bounds;
+    this.#counts = new Float64Array(bounds.length + 1);
+  }
+
+  observe(value: number): void {
+    const bounds = this.#bounds;
+    let index = 0;
+    while (index < bounds.length && value > (bounds[index] as number)) index++;
+    this.#counts[index] = (this.#counts[index] as number) + 1;
+    this.#sum += value;
+  }
+
+  text(name: string, labels: string): string {
+    const bucket = `\n${name}_bucket{${labels}${labels === '' ? '' : ','}le="`;
+    let lines = '';
+    let cumulative = 0;
+    for (let index = 0; index < this.#counts.length; index++) {
+      cumulative += this.#counts[index] as number;
+      lines += `${bucket}${this.#bounds[index] ?? '+Inf'}"} ${cumulative}`;
+    }
+    const all = inBraces(labels);
+    return `${lines}\n${name}_sum${all} ${this.#sum}\n${name}_count${all} ${cumulative}`;
+  }
+}
+
+/** Returns one number, or one number for each value of the label. */
+type Reader = () => Read | Promise<Read>;
+type Read = number | Iterable<readonly [label: string, value: number]>;
+
+/** A gauge or counter whose value another component keeps. It's read at each scrape, and has no series until it has a reader. */
+export class Reading extends Instrument {
+  #reader: Reader | undefined;
+
+  readWith(reader: Reader): void {
+    this.#reader = reader;
+  }
+
+  /** The current values, in the form that prom-client collects from a metric. */
+  async get(): Promise<object> {
+    const read = (await this.#reader?.()) ?? [];
+    const [labelName = 'of'] = this.declaration.labelNames;
+    const values =
+      typeof read === 'number'
+        ? [{ labels: {}, value: read }]
+        : Array.from(read, ([label, value]) => ({ labels: { [labelName]: label }, value }));
+    return { ...this.declaration, values };
+  }
+}
+
+/** The base of a class whose fields are metrics. Declaring a field registers its metric. */
+export abstract class MetricSet {
+  readonly registry: Registry;
+
+  constructor(registry: Registry) {
+    this.registry = registry;
+  }
+
+  /** A counter without labels. */
+  protected count(name: string, help: string): CounterSeries {
+    return this.counter(name, help).with();
+  }
+
+  protected counter(name: string, help: string, ...labelNames: string[]): Family<Count> {
+    return this.#register(new Family({ name, help, type: 'counter', labelNames }, () => new Count()));
+  }
+
+  /** A counter as a function from label values to their series. */
+  protected countBy<Names extends string[]>(name: string, help: string, ...labelNames: Names) {
+    const family = this.counter(name, help, ...labelNames);
+    return (...values: { [Index in keyof Names]: string }): CounterSeries => family.with(...values);
+  }
+
+  /** A histogram whose buckets have these upper bounds. */
+  protected histogram(
+    name: string,
+    help: string,
+    bounds: readonly number[],
+    ...labelNames: string[]
+  ): Family<HistogramSeries & Series> {
+    return this.#register(
+      new Family({ name, help, type: 'histogram', labelNames }, () => new Distribution(bounds)),
+    );
+  }
+
+  /** A counter that another component keeps. */
+  protected reading(name: string, help: string, ...labelNames: [] | [string]): Reading {
+    return this.#register(new Reading({ name, help, type: 'counter', labelNames }));
+  }
+
+  protected gauge(name: string, help: string, ...labelNames: [] | [string]): Reading {
+    return this.#register(new Reading({ name, help, type: 'gauge', labelNames }));
+  }
+
+  #register<Registered extends Instrument>(instrument: Registered): Registered {
+    // The registry uses only `name` and `get`, although its type asks for a class of prom-client.
+    this.registry.registerMetric(instrument as unknown as Metric);
+    return instrument;
+  }
+}
+
+function escaped(value: string): string {
+  return value.replaceAll('\\', '\\\\').replaceAll('\n', '\\n').replaceAll('"', '\\"');
 }
 
 function inBraces(labels: string): string {
   return labels === '' ? '' : `{${labels}}`;
-}
-
-class Count implements CounterSeries {
-  total = 0;
-  add(by = 1): void {
-    this.total += by;
-  }
-}
-
-/** Counts under one name, told apart by labels. */
-export class CounterFamily extends Family<Count> {
-  readonly type = 'counter';
-  protected create(): Count {
-    return new Count();
-  }
-  protected text(labels: string, series: Count): string {
-    return `\n${this.name}${inBraces(labels)} ${series.total}`;
-  }
-}
-
-class Distribution implements HistogramSeries {
-  readonly bounds: readonly number[];
-  /** Per bucket, not cumulative; the last one is above all bounds. */
-  readonly counts: Float64Array;
-  sum = 0;
-  constructor(bounds: readonly number[]) {
-    this.bounds = bounds;
-    this.counts = new Float64Array(bounds.length + 1);
-  }
-  observe(value: number): void {
-    const { bounds, counts } = this;
-    let index = 0;
-    while (index < bounds.length && value > (bounds[index] as number)) index++;
-    counts[index] = (counts[index] as number) + 1;
-    this.sum += value;
-  }
-}
-
-/** Distributions under one name, told apart by labels. */
-export class HistogramFamily extends Family<Distribution> {
-  readonly type = 'histogram';
-  private readonly bounds: readonly number[];
-  constructor(
-    name: string,
-    help: string,
-    labelNames: readonly string[],
-    seriesMax: number,
-    bounds: readonly number[],
-  ) {
-    super(name, help, labelNames, seriesMax);
-    this.bounds = bounds;
-  }
-  protected create(): Distribution {
-    return new Distribution(this.bounds);
-  }
-  protected text(labels: string, series: Distribution): string {
-    const { name, bounds } = this;
-    const bucket = `\n${name}_bucket{${labels}${labels === '' ? '' : ','}le="`;
-    let lines = '';
-    let cumulative = 0;
-    for (let index = 0; index <= bounds.length; index++) {
-      cumulative += series.counts[index] as number;
-      lines += `${bucket}${bounds[index] ?? '+Inf'}"} ${cumulative}`;
-    }
-    const all = inBraces(labels);
-    return `${lines}\n${name}_sum${all} ${series.sum}\n${name}_count${all} ${cumulative}`;
-  }
-}
-
-/** What is read at a scrape: one number, or one per value of the label. May have to be looked up first. */
-export type Reader = () => Read | Promise<Read>;
-type Read = number | Iterable<readonly [label: string, value: number]>;
-
-/** A value that others keep, read only when someone scrapes. Absent until it has a reader. */
-abstract class Reading {
-  readonly name: string;
-  readonly help: string;
-  abstract readonly type: 'gauge' | 'counter';
-  readonly aggregator: string = 'sum';
-  readonly labelNames: readonly string[];
-  private reader: Reader | undefined;
-  constructor(name: string, help: string, labelName?: string) {
-    this.name = name;
-    this.help = help;
-    this.labelNames = labelName === undefined ? [] : [labelName];
-  }
-  /** From now on every scrape calls `reader`. */
-  readWith(reader: Reader): void {
-    this.reader = reader;
-  }
-  /** What the registry asks for at a scrape. */
-  async get(): Promise<object> {
-    const read = (await this.reader?.()) ?? [];
-    const { name, help, type, aggregator, labelNames } = this;
-    const samples: Sample[] =
-      typeof read === 'number'
-        ? [{ labels: {}, value: read }]
-        : Array.from(read, ([label, value]) => ({ labels: { [labelNames[0] ?? 'of']: label }, value }));
-    return { name, help, type, aggregator, values: samples };
-  }
-}
-
-/** A value that goes up and down, read only when someone scrapes. */
-export class GaugeReading extends Reading {
-  readonly type = 'gauge';
-}
-
-/** A count that others keep, read only when someone scrapes. */
-export class CounterReading extends Reading {
-  readonly type = 'counter';
-}
-
-/** Makes `metric` part of what `registry` shows. */
-export function register<M extends CounterFamily | HistogramFamily | GaugeReading | CounterReading>(
-  registry: Registry,
-  metric: M,
-): M {
-  // The registry only ever calls get(), name and type; its own type asks for a class of prom-client.
-  registry.registerMetric(metric as unknown as Metric);
-  return metric;
 }

@@ -1,38 +1,37 @@
 /** What a node tells of its linearizable keys: which partitions it leads, and why that changes. */
 
-import type { CounterFamily, GaugeReading } from './instruments.ts';
-import { MetricSet } from './metric-set.ts';
+import { MetricSet } from './instruments.ts';
 
 /** The help texts of these metrics become docs/reference/metrics.md. */
 export class LinearizableMetrics extends MetricSet {
-  readonly partitionsLed: GaugeReading = this.gauge(
+  readonly partitionsLed = this.gauge(
     'kindred_partitions_led',
     'Partitions of linearizable keys that this node leads.',
   );
-  private readonly leadsTakenTotal: CounterFamily = this.counter(
+  readonly #leadsTakenTotal = this.counter(
     'kindred_leads_taken_total',
     'Times that this node became the leader of a partition.',
   );
-  private readonly leadsEndedTotal: CounterFamily = this.counter(
+  readonly #leadsEndedTotal = this.counter(
     'kindred_leads_ended_total',
     'Times that this node stopped leading a partition. Values of `reason` include `outbid` (another node has a higher ballot), ' +
       '`no-majority`, `owners-changed` (the replicas changed) and `handed-back` (the preferred leader returned).',
     'reason',
   );
-  private readonly contendedRequestsTotal: CounterFamily = this.counter(
+  readonly #contendedRequestsTotal = this.counter(
     'kindred_contended_requests_total',
     'Requests for a linearizable key that found at least 16 other requests for that key at the leader.',
   );
 
   taken(): void {
-    this.leadsTakenTotal.with().add();
+    this.#leadsTakenTotal.with().add();
   }
 
   contended(): void {
-    this.contendedRequestsTotal.with().add();
+    this.#contendedRequestsTotal.with().add();
   }
 
   ended(reason: string): void {
-    this.leadsEndedTotal.with(reason).add();
+    this.#leadsEndedTotal.with(reason).add();
   }
 }

@@ -5,40 +5,31 @@
 
 import { collectDefaultMetrics, Registry } from 'prom-client';
 import { ClusterMetrics } from './cluster-metrics.ts';
-import {
-  type CounterFamily,
-  type CounterReading,
-  type CounterSeries,
-  Family,
-  type GaugeReading,
-  type HistogramFamily,
-  type HistogramSeries,
-} from './instruments.ts';
+import { type CounterSeries, Family, type HistogramSeries, MetricSet } from './instruments.ts';
 import { LinearizableMetrics } from './linearizable-metrics.ts';
-import { MetricSet } from './metric-set.ts';
 
-/** The requests of one method, bucket and level. */
+/** The series that a successful request of one method, bucket and level updates. */
 interface RequestSeries {
-  /** Counts one answer. `code` is the name of the gRPC code (`OK`), `reason` that of the ErrorDetail (`` when OK). */
-  done(code: string, reason: string, seconds: number): void;
+  readonly seconds: HistogramSeries;
+  readonly succeeded: CounterSeries;
 }
 
-const LATENCY_SECONDS = [
+const latencyBoundsSeconds = [
   0.000_25, 0.000_5, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1, 2, 5, 10,
 ];
 /** What is written in one turn of the event loop. It takes about a millisecond. */
 const charactersPerTurn = 64 * 1024;
-const SIBLING_COUNTS = [0, 1, 2, 3, 5, 10, 25, 50, 100];
-const VALUE_BYTES = [0, 64, 256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576];
+const siblingBounds = [0, 1, 2, 3, 5, 10, 25, 50, 100];
+const valueBoundsBytes = [0, 64, 256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576];
 
 /** All metrics of one node. */
 export class Metrics extends MetricSet {
   /** How the cluster holds together, as this node sees it. */
-  readonly cluster: ClusterMetrics = new ClusterMetrics(this.registry);
+  readonly cluster = new ClusterMetrics(this.registry);
   /** What becomes of linearizable keys. */
-  readonly linearizable: LinearizableMetrics = new LinearizableMetrics(this.registry);
+  readonly linearizable = new LinearizableMetrics(this.registry);
 
-  private readonly requestsTotal: CounterFamily = this.counter(
+  readonly #requestsTotal = this.counter(
     'kindred_requests_total',
     'Completed requests. `code` is the gRPC status code. `reason` comes from the error detail and is empty on success.',
     'method',
@@ -47,10 +38,10 @@ export class Metrics extends MetricSet {
     'code',
     'reason',
   );
-  private readonly requestSeconds: HistogramFamily = this.histogram(
+  readonly #requestSeconds = this.histogram(
     'kindred_request_seconds',
     'Time from the arrival of a request to its response.',
-    LATENCY_SECONDS,
+    latencyBoundsSeconds,
     'method',
     'bucket',
     'level',
@@ -58,69 +49,66 @@ export class Metrics extends MetricSet {
   readonly siblingsPerRead: HistogramSeries = this.histogram(
     'kindred_siblings_per_read',
     'Versions returned by a read. 0 means that the key is absent, and more than 1 means that it has siblings.',
-    SIBLING_COUNTS,
+    siblingBounds,
   ).with();
   readonly valueBytes: HistogramSeries = this.histogram(
     'kindred_value_bytes',
     'Size of the values that clients write.',
-    VALUE_BYTES,
+    valueBoundsBytes,
   ).with();
-  readonly readRepairs: CounterSeries = this.counter(
+  readonly readRepairs = this.count(
     'kindred_read_repairs_total',
     'Reads, including background reads, that started a repair of at least one replica.',
-  ).with();
-  readonly hedgedReads: CounterSeries = this.counter(
+  );
+  readonly hedgedReads = this.count(
     'kindred_hedged_reads_total',
     'Reads that contacted an additional replica because a response was slow.',
-  ).with();
-  readonly sharedReads: CounterSeries = this.counter(
+  );
+  readonly sharedReads = this.count(
     'kindred_shared_reads_total',
     'Reads that were coalesced with other reads of the same key.',
-  ).with();
-  readonly hottestKeyShare: GaugeReading = this.gauge(
+  );
+  readonly hottestKeyShare = this.gauge(
     'kindred_hottest_key_share',
     'Fraction of the operations in the last ten seconds that were reads or writes of the busiest key, from 0 to 1. The value is sampled.',
   );
-  readonly writeOutcomeUnknown: CounterSeries = this.counter(
+  readonly writeOutcomeUnknown = this.count(
     'kindred_write_outcome_unknown_total',
     'Writes that ended with an unknown outcome.',
-  ).with();
-  readonly replayedWrites: CounterSeries = this.counter(
+  );
+  readonly replayedWrites = this.count(
     'kindred_replayed_writes_total',
     'Retried writes that were recognized by their request ID and not applied again.',
-  ).with();
-  readonly corruptRecords: CounterSeries = this.counter(
+  );
+  readonly corruptRecords = this.count(
     'kindred_damaged_records_total',
     'Corrupt records, which failed their checksum. If the value is above 0, check the disk.',
-  ).with();
+  );
   readonly walFsyncSeconds: HistogramSeries = this.histogram(
     'kindred_wal_fsync_seconds',
     'Duration of a commit that waited for an fsync.',
-    LATENCY_SECONDS,
+    latencyBoundsSeconds,
   ).with();
-  readonly watchGaps: CounterSeries = this.counter(
+  readonly watchGaps = this.count(
     'kindred_watch_gaps_total',
     'Gaps reported to watches, which may have missed changes.',
-  ).with();
-  private readonly shedTotal: CounterFamily = this.counter(
+  );
+  readonly #shedTotal = this.counter(
     'kindred_shed_total',
     'Requests that the node rejected to protect itself from overload.',
     'reason',
   );
-  private readonly manySiblingsTotal: CounterFamily = this.counter(
+  readonly manySiblings = this.countBy(
     'kindred_many_siblings_total',
     'Reads and writes of keys that have at least `siblings_warn` siblings. The node periodically logs one of these keys.',
     'bucket',
   );
-  private readonly hintsReplayedTotal: CounterFamily = this.counter(
+  readonly hintsReplayed = this.countBy(
     'kindred_hints_replayed_total',
     'Replayed hints that the target replica acknowledged.',
     'target',
   );
-  /** Hints that a replica has confirmed. */
-  readonly hintsReplayed: (target: string) => CounterSeries = (target) =>
-    this.hintsReplayedTotal.with(target);
-  private readonly hintsDroppedTotal: CounterFamily = this.counter(
+  readonly hintsDropped = this.countBy(
     'kindred_hints_dropped_total',
     'Hints that were dropped, which leaves the repair to anti-entropy. `reason` is `full` (`hints.bytes_max` was reached), ' +
       '`too-old` (`hints.age_ms_max` passed), `too-many-waiting` (the disk is too slow), `outdated` (the target has since collected ' +
@@ -128,79 +116,76 @@ export class Metrics extends MetricSet {
     'target',
     'reason',
   );
-  /** Hints that were dropped, and why: what they stood for is left to anti-entropy. */
-  readonly hintsDropped: (target: string, reason: string) => CounterSeries = (target, reason) =>
-    this.hintsDroppedTotal.with(target, reason);
-  readonly recordReads: CounterReading = this.reading(
+  readonly recordReads = this.reading(
     'kindred_record_reads_total',
     'Local record reads. `from` is `memory` for the record cache, or `disk` for the storage engine and the page cache.',
     'from',
   );
-  readonly recordCacheBytes: GaugeReading = this.gauge(
+  readonly recordCacheBytes = this.gauge(
     'kindred_record_cache_bytes',
     'Approximate size of the record cache, which `storage.record_cache_bytes` limits.',
   );
-  readonly hintsPending: GaugeReading = this.gauge(
+  readonly hintsPending = this.gauge(
     'kindred_hints_pending',
     'Hints that are waiting for an unavailable replica.',
     'target',
   );
-  readonly hintsBytes: GaugeReading = this.gauge(
+  readonly hintsBytes = this.gauge(
     'kindred_hints_bytes',
     'Size of the hints that are waiting for an unavailable replica.',
     'target',
   );
-  readonly nodeState: GaugeReading = this.gauge(
+  readonly nodeState = this.gauge(
     'kindred_node_state',
     'State of a peer as this node sees it: 2 is up, 1 is suspect and 0 is failed.',
     'peer',
   );
-  readonly clockSkewSeconds: GaugeReading = this.gauge(
+  readonly clockSkewSeconds = this.gauge(
     'kindred_clock_skew_seconds',
     "The peer's wall clock minus this node's wall clock. The series is absent while the peer is failed.",
     'peer',
   );
-  readonly queueDepth: GaugeReading = this.gauge(
+  readonly queueDepth = this.gauge(
     'kindred_queue_depth',
     'Requests that are in flight or waiting. `queue` is `client`, `peer` or `repair`.',
     'queue',
   );
-  readonly logLinesLost: CounterReading = this.reading(
+  readonly logLinesLost = this.reading(
     'kindred_log_lines_lost_total',
     'Log lines that could not be written.',
   );
-  readonly clusterHealthy: GaugeReading = this.gauge(
+  readonly clusterHealthy = this.gauge(
     'kindred_cluster_healthy',
     "1 if every member is up and this node's storage works, otherwise 0.",
   );
-  readonly ready: GaugeReading = this.gauge(
+  readonly ready = this.gauge(
     'kindred_ready',
     '1 if the node is ready to serve requests, otherwise 0. The value matches `/readyz`.',
   );
-  readonly diskFreeBytes: GaugeReading = this.gauge(
+  readonly diskFreeBytes = this.gauge(
     'kindred_disk_free_bytes',
     'Free space on the file system of the data directory.',
   );
-  readonly diskSizeBytes: GaugeReading = this.gauge(
+  readonly diskSizeBytes = this.gauge(
     'kindred_disk_size_bytes',
     'Total size of the file system of the data directory.',
   );
 
-  readonly certificateDaysLeft: GaugeReading = this.gauge(
+  readonly certificateDaysLeft = this.gauge(
     'kindred_certificate_days_left',
     "Days until a certificate in this node's chain expires. `certificate` is `node`, `intermediate` (from the same file) or " +
       '`authority` (from `tls.ca`).',
     'certificate',
   );
-  readonly jwtKeys: GaugeReading = this.gauge(
+  readonly jwtKeys = this.gauge(
     'kindred_jwt_keys',
     'Identity provider keys that this node can verify tokens with. The metric is present only if `access.jwt` is set.',
   );
-  readonly jwtKeysAgeSeconds: GaugeReading = this.gauge(
+  readonly jwtKeysAgeSeconds = this.gauge(
     'kindred_jwt_keys_age_seconds',
     "Time since this node last loaded the identity provider's keys, or since it started if it never has. The value is normally below 300.",
   );
-  readonly connectionsRejected: CounterFamily = this.counter(
+  readonly connectionsRejected = this.counter(
     'kindred_connections_refused_total',
     'Rejected connections. Values of `reason` include `plain-text`, `no-certificate`, `untrusted`, `expired`, `handshake`, ' +
       '`too-slow` and `too-many`.',
@@ -208,7 +193,7 @@ export class Metrics extends MetricSet {
     'reason',
   );
 
-  readonly accessRejected: CounterFamily = this.counter(
+  readonly accessRejected = this.counter(
     'kindred_access_refused_total',
     'Requests for which the caller lacked permission. `outcome` is `refused` if the node rejected the request, or `reported` if it' +
       ' only logged it.',
@@ -216,30 +201,30 @@ export class Metrics extends MetricSet {
     'outcome',
   );
 
-  readonly identityOperations: CounterFamily = this.counter(
+  readonly identityOperations = this.counter(
     'kindred_identity_operations_total',
     'Key operations by each identity. They are counted only if access control is set up.',
     'identity',
   );
-  readonly identityBytes: CounterFamily = this.counter(
+  readonly identityBytes = this.counter(
     'kindred_identity_bytes_total',
     'Bytes of keys and values that each identity read and wrote.',
     'identity',
   );
 
-  readonly bucketStoredBytes: GaugeReading = this.gauge(
+  readonly bucketStoredBytes = this.gauge(
     'kindred_bucket_stored_bytes',
     'Approximate size of a bucket that has a storage quota. Each key counts once, regardless of the replication factor.',
     'bucket',
   );
-  readonly bucketStoredBytesMax: GaugeReading = this.gauge(
+  readonly bucketStoredBytesMax = this.gauge(
     'kindred_bucket_stored_bytes_max',
     'Storage quota of a bucket.',
     'bucket',
   );
 
   /** By method, bucket and level: to look a series up by its labels for each request costs more than the counting. */
-  private readonly requestSeries: Map<string, Map<string, Map<string, RequestSeries>>> = new Map();
+  readonly #requestSeries = new Map<string, Map<string, Map<string, RequestSeries>>>();
 
   /** With `processMetrics` also memory, CPU, garbage collection and event-loop delay of this process; once per process. */
   constructor(options: { readonly processMetrics: boolean }) {
@@ -259,7 +244,10 @@ export class Metrics extends MetricSet {
     reason: string,
     seconds: number,
   ): void {
-    this.requests(method, bucket, level).done(code, reason, seconds);
+    const series = this.#seriesOf(method, bucket, level);
+    series.seconds.observe(seconds);
+    if (code === 'OK') series.succeeded.add();
+    else this.#requestsTotal.with(method, bucket, level, code, reason).add();
   }
 
   /**
@@ -267,17 +255,17 @@ export class Metrics extends MetricSet {
    * the others take.
    */
   requestRejected(method: string, code: string, reason: string): void {
-    this.requestsTotal.with(method, '', '', code, reason).add();
+    this.#requestsTotal.with(method, '', '', code, reason).add();
     // Without a reason it was not refused to protect the node.
-    if (reason !== '') this.shedTotal.with(reason).add();
+    if (reason !== '') this.#shedTotal.with(reason).add();
   }
 
   /** Bounded, because methods, configured buckets and levels are all few. */
-  private requests(method: string, bucket: string, level: string): RequestSeries {
-    let buckets = this.requestSeries.get(method);
+  #seriesOf(method: string, bucket: string, level: string): RequestSeries {
+    let buckets = this.#requestSeries.get(method);
     if (buckets === undefined) {
       buckets = new Map();
-      this.requestSeries.set(method, buckets);
+      this.#requestSeries.set(method, buckets);
     }
     let levels = buckets.get(bucket);
     if (levels === undefined) {
@@ -286,28 +274,13 @@ export class Metrics extends MetricSet {
     }
     let series = levels.get(level);
     if (series === undefined) {
-      series = this.newRequestSeries(method, bucket, level);
+      series = {
+        seconds: this.#requestSeconds.with(method, bucket, level),
+        succeeded: this.#requestsTotal.with(method, bucket, level, 'OK', ''),
+      };
       levels.set(level, series);
     }
     return series;
-  }
-
-  private newRequestSeries(method: string, bucket: string, level: string): RequestSeries {
-    const seconds = this.requestSeconds.with(method, bucket, level);
-    const ok = this.requestsTotal.with(method, bucket, level, 'OK', '');
-    const total = this.requestsTotal;
-    return {
-      done(code, reason, took) {
-        seconds.observe(took);
-        if (code === 'OK') ok.add();
-        else total.with(method, bucket, level, code, reason).add();
-      },
-    };
-  }
-
-  /** The series of reads and writes that met many siblings in this bucket. */
-  manySiblings(bucket: string): CounterSeries {
-    return this.manySiblingsTotal.with(bucket);
   }
 
   /**
@@ -322,7 +295,7 @@ export class Metrics extends MetricSet {
         metrics.push(await this.registry.getSingleMetricAsString((metric as { readonly name: string }).name));
         continue;
       }
-      let lines = `# HELP ${metric.name} ${metric.help}\n# TYPE ${metric.name} ${metric.type}`;
+      let lines = '';
       for (const series of metric.texts()) {
         lines += series;
         unpaused += series.length;
@@ -337,4 +310,4 @@ export class Metrics extends MetricSet {
 }
 
 /** The Content-Type of {@link Metrics.text}. */
-export const METRICS_CONTENT_TYPE: string = Registry.PROMETHEUS_CONTENT_TYPE;
+export const metricsContentType = Registry.PROMETHEUS_CONTENT_TYPE;

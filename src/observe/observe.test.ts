@@ -1,8 +1,9 @@
 import { request } from 'node:http';
 import { createServer } from 'node:net';
+import { Registry } from 'prom-client';
 import { afterEach, expect, test } from 'vitest';
 import { type HttpPort, type Readiness, startHttp } from './http.ts';
-import { CounterFamily, HistogramFamily } from './instruments.ts';
+import { MetricSet } from './instruments.ts';
 import { createLogger, silentLogger } from './log.ts';
 import { Metrics } from './metrics.ts';
 
@@ -74,27 +75,28 @@ test('process metrics hold the event-loop delay', async () => {
   expect(text).toContain('process_resident_memory_bytes');
 });
 
+class TestMetrics extends MetricSet {
+  readonly pairs = this.counter('c', 'help', 'a', 'b');
+  readonly sizes = this.histogram('h', 'help', [1, 2]);
+}
+
 test('beyond the bound of series the rest shares one', async () => {
-  const family = new CounterFamily('c', 'help', ['a', 'b'], 2);
-  for (const bucket of ['x', 'y', 'z', 'w']) family.with(bucket, 'q').add();
-  expect([...family.texts()]).toEqual([
-    '\nc{a="x",b="q"} 1',
-    '\nc{a="y",b="q"} 1',
-    '\nc{a="other",b="other"} 2',
-  ]);
+  const family = new TestMetrics(new Registry()).pairs;
+  for (let index = 1; index <= 5002; index++) family.with(String(index), 'q').add();
+  expect([...family.texts()].slice(-2)).toEqual(['\nc{a="5000",b="q"} 1', '\nc{a="other",b="other"} 2']);
 });
 
 test('a value on a bound belongs below it', async () => {
-  const family = new HistogramFamily('h', 'help', [], 1, [1, 2]);
+  const family = new TestMetrics(new Registry()).sizes;
   for (const value of [1, 2, 3]) family.with().observe(value);
   const lines = ['h_bucket{le="1"} 1', 'h_bucket{le="2"} 2', 'h_bucket{le="+Inf"} 3', 'h_sum 6', 'h_count 3'];
-  expect([...family.texts()]).toEqual([`\n${lines.join('\n')}`]);
+  expect([...family.texts()]).toEqual(['# HELP h help\n# TYPE h histogram', `\n${lines.join('\n')}`]);
 });
 
 test('labels are escaped', () => {
-  const family = new CounterFamily('c', 'help', ['a'], 2);
-  family.with('quote " backslash \\ line\nend').add();
-  expect([...family.texts()]).toEqual(['\nc{a="quote \\" backslash \\\\ line\\nend"} 1']);
+  const family = new TestMetrics(new Registry()).pairs;
+  family.with('quote " backslash \\ line\nend', 'q').add();
+  expect([...family.texts()].slice(1)).toEqual(['\nc{a="quote \\" backslash \\\\ line\\nend",b="q"} 1']);
 });
 
 test('a scrape of many series lets others have their turn', async () => {

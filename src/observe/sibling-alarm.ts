@@ -1,5 +1,7 @@
 /** Says when keys gather siblings: a count for the metrics, and a line in the log now and then, which names the key. */
 
+import { LogThrottle } from './log-throttle.ts';
+
 /** What the alarm needs. */
 export interface SiblingAlarmDependencies {
   readonly monotonicMs: () => number;
@@ -13,7 +15,7 @@ const quietMs = 10_000;
 
 export class SiblingAlarm {
   readonly #deps: SiblingAlarmDependencies;
-  readonly #warnedMs = new Map<string, number>();
+  readonly #throttle = new LogThrottle(quietMs);
 
   constructor(dependencies: SiblingAlarmDependencies) {
     this.#deps = dependencies;
@@ -23,10 +25,7 @@ export class SiblingAlarm {
   noticed(bucket: string, recordKey: Uint8Array, siblings: number, siblingsMax: number): void {
     const { monotonicMs, count, warn } = this.#deps;
     count(bucket);
-    const nowMs = monotonicMs();
-    const warnedMs = this.#warnedMs.get(bucket);
-    if (warnedMs !== undefined && nowMs - warnedMs < quietMs) return;
-    this.#warnedMs.set(bucket, nowMs);
+    if (!this.#throttle.allows(bucket, monotonicMs())) return;
     const key = Buffer.from(recordKey.subarray(bucket.length + 1)).toString('base64');
     warn(
       { bucket, key, siblings },

@@ -9,6 +9,7 @@ import { decodeTextFile, readTextFile } from '../config/text-file.ts';
 import type { Caller } from '../core/tls/caller.ts';
 import { daysLeft, isOverdue, isValidAt, type Life } from '../core/tls/certificate-life.ts';
 import { certificateProblem } from '../core/tls/certificate-problem.ts';
+import type { BackgroundService } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import {
@@ -35,12 +36,10 @@ export interface CertificatesOptions {
   readonly hasPeers?: (() => boolean) | undefined;
 }
 
-export class Certificates {
+export class Certificates implements BackgroundService {
   readonly #env: Env;
   readonly #log: Logger;
-  readonly #files: CredentialFiles;
-  readonly #problemOf: CertificatesOptions['problemOf'];
-  readonly #hasPeers: CertificatesOptions['hasPeers'];
+  readonly #options: CertificatesOptions;
   readonly #timer: Timer;
   readonly #listeners: (() => void)[] = [];
   #texts: CredentialTexts;
@@ -56,15 +55,11 @@ export class Certificates {
   #isLooking = false;
 
   /** Throws ConfigError when the files cannot be used. */
-  constructor(
-    { env, log }: CertificatesDependencies,
-    { files, reloadMs, problemOf, hasPeers }: CertificatesOptions,
-  ) {
+  constructor({ env, log }: CertificatesDependencies, options: CertificatesOptions) {
+    const { files, reloadMs, problemOf } = options;
     this.#env = env;
     this.#log = log;
-    this.#files = files;
-    this.#problemOf = problemOf;
-    this.#hasPeers = hasPeers;
+    this.#options = options;
     try {
       const read = readTextFile;
       const { certificate, key, ca } = files;
@@ -114,7 +109,7 @@ export class Certificates {
     if (this.#isLooking) return;
     this.#isLooking = true;
     try {
-      const { certificate, key, ca } = this.#files;
+      const { certificate, key, ca } = this.#options.files;
       const [newCertificate, newKey, newCa] = await Promise.all(
         [certificate, key, ca].map(async (path) =>
           path === undefined ? path : decodeTextFile(path, await readFile(path)),
@@ -142,7 +137,7 @@ export class Certificates {
     }
     let credentials: Credentials;
     try {
-      credentials = credentialsOf(texts, this.#files);
+      credentials = credentialsOf(texts, this.#options.files);
       const problem = await this.#regression(credentials);
       if (problem !== undefined) throw new Error(problem);
     } catch (error) {
@@ -160,18 +155,18 @@ export class Certificates {
   /** Returns a problem that the new credentials have and the current ones don't. */
   async #regression(next: Credentials): Promise<string | undefined> {
     const current = this.#current;
-    const file = this.#files.certificate;
+    const file = this.#options.files.certificate;
     const invalid = this.#invalidLink(next);
     if (invalid !== undefined && this.#invalidLink(current) === undefined) {
       return `${invalid.role === 'node' ? file : nameOf(invalid)} has expired or is not valid yet`;
     }
-    const wrongName = this.#problemOf?.(next.bearer);
-    if (wrongName !== undefined && this.#problemOf?.(current.bearer) === undefined)
+    const wrongName = this.#options.problemOf?.(next.bearer);
+    if (wrongName !== undefined && this.#options.problemOf?.(current.bearer) === undefined)
       return `${file}: ${wrongName}`;
     if (!next.allowsServerAuth && current.allowsServerAuth) {
       return `${file} is not a server certificate: its extended key usage lacks serverAuth`;
     }
-    if (this.#hasPeers?.() !== true) return undefined;
+    if (this.#options.hasPeers?.() !== true) return undefined;
     const rejection = await this.#rejectionOf(next);
     return rejection !== undefined && (await this.#rejectionOf(current)) === undefined
       ? rejection
@@ -186,7 +181,7 @@ export class Certificates {
   async #rejectionOf({ context }: Credentials): Promise<string | undefined> {
     const code = await mutualHandshakeError(context);
     if (code === undefined) return undefined;
-    const { certificate, ca } = this.#files;
+    const { certificate, ca } = this.#options.files;
     const rejected = `nodes that trust ${ca} reject ${certificate}`;
     switch (certificateProblem(code)) {
       case 'wrong-use':
@@ -203,7 +198,7 @@ export class Certificates {
     const current = this.#current;
     // An expired certificate has its own alarm.
     const isInvalid = this.#invalidLink(current) !== undefined;
-    if (this.#hasPeers?.() === true && !isInvalid && this.#accepted !== current) {
+    if (this.#options.hasPeers?.() === true && !isInvalid && this.#accepted !== current) {
       const rejection = await this.#rejectionOf(current);
       if (current !== this.#current) return;
       this.#rejection = rejection;

@@ -12,6 +12,7 @@ import { type Caller, callerOf } from '../core/tls/caller.ts';
 import { certificateProblem, problemText } from '../core/tls/certificate-problem.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
+import { LogThrottle } from '../observe/log-throttle.ts';
 import type { Certificates } from './certificates.ts';
 import { markCaller } from './connection-caller.ts';
 import { lifeOf } from './credentials.ts';
@@ -66,7 +67,7 @@ const leaversMax = 1000;
 const warningEveryMs = 60_000;
 
 export class Gate {
-  readonly #dependencies: GateDependencies;
+  readonly #deps: GateDependencies;
   readonly #options: GateOptions;
   /** Never listens. It gets connections whose first byte is that of a handshake. */
   readonly #server: Server;
@@ -76,13 +77,13 @@ export class Gate {
   readonly #strangers = new Set<Socket>();
   /** Those whose first record has not come. They are the first to go. */
   readonly #silent = new Set<string>();
-  readonly #warnedMs = new Map<string, number>();
+  readonly #throttle = new LogThrottle(warningEveryMs);
   /** How many handshakes in a row an address has left in the middle. */
   readonly #leaves = new Map<string, number>();
 
   constructor(dependencies: GateDependencies, options: GateOptions) {
     const { certificates } = dependencies;
-    this.#dependencies = dependencies;
+    this.#deps = dependencies;
     this.#options = options;
     this.#server = createServer({
       requestCert: options.certificates !== 'off',
@@ -107,9 +108,9 @@ export class Gate {
       return;
     }
     if (this.#arrivals.size + this.#strangers.size >= this.#options.handshakesMax) this.#dropOldest();
-    const { timers } = this.#dependencies.env;
+    const { timers } = this.#deps.env;
     const timer = timers.after(this.#options.handshakeMsMax, () => {
-      this.#dependencies.refused('too-slow');
+      this.#deps.refused('too-slow');
       this.#leave(name, socket);
       socket.destroy();
     });
@@ -162,7 +163,7 @@ export class Gate {
     if (!socket.authorized) {
       const code = String(socket.authorizationError);
       const problem = certificateProblem(code) ?? 'other';
-      const nowMs = this.#dependencies.env.clock.wallMicros() / 1000;
+      const nowMs = this.#deps.env.clock.wallMicros() / 1000;
       const text = problemText(problem, code, lifeOf(certificate), nowMs);
       this.#reject(arrival, socket, problem, `the certificate that the connection has shown ${text}`);
       return;
@@ -200,7 +201,7 @@ export class Gate {
     if (code === 'ECONNRESET' || code === undefined) return;
     const name = nameOf(socket);
     if (name !== undefined) this.#leave(name);
-    this.#dependencies.refused('handshake');
+    this.#deps.refused('handshake');
     const reason = /UNKNOWN_CA|BAD_CERTIFICATE|CERTIFICATE_UNKNOWN/.test(code)
       ? 'it does not trust the certificate of this node'
       : error.message.replace(/^.*:SSL routines:[^:]*:/, '').replace(/:[^:]*:\d+:.*$/s, '');
@@ -210,12 +211,12 @@ export class Gate {
 
   #reject({ enter }: Arrival, socket: Socket, reason: string, problem: string): void {
     const report = (): void => {
-      this.#dependencies.refused(reason);
+      this.#deps.refused(reason);
       this.#warn(reason, socket, `a connection was refused: ${problem}`);
     };
     if (this.#options.servesStrangers !== true) report();
     this.#strangers.add(socket);
-    const timer = this.#dependencies.env.timers.after(this.#options.handshakeMsMax, () => socket.destroy());
+    const timer = this.#deps.env.timers.after(this.#options.handshakeMsMax, () => socket.destroy());
     socket.once('close', () => {
       timer.cancel();
       this.#strangers.delete(socket);
@@ -224,11 +225,8 @@ export class Gate {
   }
 
   #warn(kind: string, { remoteAddress }: Socket, text: string): void {
-    const { env, log } = this.#dependencies;
-    const nowMs = env.clock.monotonicMs();
-    if (nowMs - (this.#warnedMs.get(kind) ?? Number.NEGATIVE_INFINITY) < warningEveryMs) return;
-    this.#warnedMs.set(kind, nowMs);
-    log.warn({ from: remoteAddress }, text);
+    const { env, log } = this.#deps;
+    if (this.#throttle.allows(kind, env.clock.monotonicMs())) log.warn({ from: remoteAddress }, text);
   }
 
   #dropOldest(): void {
@@ -243,7 +241,7 @@ export class Gate {
     const [oldest = ''] = silent === undefined ? this.#arrivals.keys() : [silent];
     const arrival = this.#leave(oldest);
     if (arrival === undefined) return;
-    this.#dependencies.refused('too-many');
+    this.#deps.refused('too-many');
     arrival.socket.destroy();
   }
 

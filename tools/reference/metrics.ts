@@ -1,6 +1,6 @@
 /** Generates the tables of docs/reference/metrics.md from the metrics that a node registers. */
 
-import type { Family } from '../../src/observe/instruments.ts';
+import type { Declaration, Reading } from '../../src/observe/instruments.ts';
 import { Metrics } from '../../src/observe/metrics.ts';
 import { table } from './markdown.ts';
 
@@ -18,13 +18,11 @@ const sections: Readonly<Record<string, RegExp>> = {
   'Security and quotas': /^kindred_(certificate|jwt|connections|access|identity|bucket)/,
 };
 
-type Declaration = Pick<Family, 'name' | 'type' | 'labelNames' | 'help'>;
-
 export function metricsReference(): string[] {
   const { registry } = new Metrics({ processMetrics: false });
-  const metrics = (registry.getMetricsAsArray() as unknown as Declaration[]).toSorted((a, b) =>
-    a.name < b.name ? -1 : 1,
-  );
+  const metrics = (registry.getMetricsAsArray() as unknown as Pick<Reading, 'declaration'>[])
+    .map(({ declaration }) => declaration)
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
   const bySection = Map.groupBy(metrics, sectionOf);
   return Object.keys(sections).flatMap((title) => [
     `## ${title}`,
