@@ -9,7 +9,8 @@ import type { AccessPolicy, AccessToken, Identity } from '../core/access/access-
 import type { CallerRights, ShownCredentials } from '../core/access/caller-rights.ts';
 import type { VerifiedToken } from '../core/access/identify-caller.ts';
 import { callerOf } from '../core/tls/caller.ts';
-import { AccessControl, type AccessControlDependencies, type RejectedAccess } from './access-control.ts';
+import { AccessControl, type AccessControlDependencies } from './access-control.ts';
+import type { RejectedAccess } from './access-observer.ts';
 
 const identity = (name: string, more: Partial<Identity> = {}): Identity => ({
   name,
@@ -35,17 +36,22 @@ class World {
   readonly refused: RejectedAccess[] = [];
   readonly moved: (readonly [identity: string, bytes: number])[] = [];
   jwt: AccessControlDependencies['jwt'];
+  readonly members = ['n1', 'n2'];
+
+  get map(): AccessControlDependencies['layout']['map'] {
+    return { clusterId: 'shop', access: this.policy };
+  }
 
   controlled(trustLoopback = false): AccessControl {
     return new AccessControl(
       {
         clock: this.env.clock,
-        clusterId: 'shop',
-        policy: () => this.policy,
-        onRejected: (rejected) => this.refused.push(rejected),
-        onOperation: () => {},
-        onMoved: (identity, bytes) => this.moved.push([identity, bytes]),
-        members: () => 2,
+        layout: this,
+        observer: {
+          rejected: (rejected) => this.refused.push(rejected),
+          operationStarted: () => {},
+          bytesTransferred: (identity, bytes) => this.moved.push([identity, bytes]),
+        },
         jwt: this.jwt,
       },
       { trustLoopback },

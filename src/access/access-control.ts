@@ -14,34 +14,19 @@ import {
 import { permissionText, type Target, type Verb } from '../core/access/permission.ts';
 import type { Failure } from '../core/coordinator/failure.ts';
 import type { Clock } from '../env/env.ts';
+import type { AccessObserver } from './access-observer.ts';
 import { isToken, tokenIdOf } from './bearer-token.ts';
 import type { JwtVerifier } from './jwt-verifier.ts';
 import { Quotas } from './quotas.ts';
 
-/** Something that a caller may not do. */
-export interface RejectedAccess {
-  /** Empty: the caller is not known. */
-  readonly identity: string;
-  /** Of the caller. Empty: it has gone. */
-  readonly address: string;
-  /** Empty: none was asked for, because the caller is not known. */
-  readonly permission: string;
-  readonly problem: string;
-  /** False: it was done all the same, because the policy only reports. */
-  readonly isEnforced: boolean;
-}
-
 export interface AccessControlDependencies {
   readonly clock: Clock;
-  readonly clusterId: string;
-  /** The policy in force. Another one is another object. */
-  readonly policy: () => AccessPolicy | undefined;
-  readonly onRejected: (rejected: RejectedAccess) => void;
-  /** An identity has begun an operation. Empty: it is not known. */
-  readonly onOperation: (identity: string) => void;
-  readonly onMoved: (identity: string, bytes: number) => void;
-  /** How many nodes share the quotas. */
-  readonly members: () => number;
+  /** The current cluster map, in which a changed policy is a new object, and the members that share the quotas. */
+  readonly layout: {
+    readonly map: { readonly clusterId: string; readonly access?: AccessPolicy | undefined };
+    readonly members: { readonly length: number };
+  };
+  readonly observer: Pick<AccessObserver, 'rejected' | 'operationStarted' | 'bytesTransferred'>;
   /** Checks tokens of another issuer. Without it there are none. */
   readonly jwt?: Pick<JwtVerifier, 'verify' | 'resultOf' | 'revision'> | undefined;
 }
@@ -61,15 +46,15 @@ export class AccessControl {
   constructor(dependencies: AccessControlDependencies, options: AccessControlOptions) {
     this.dependencies = dependencies;
     this.options = options;
-    this.quotas = new Quotas(dependencies.members);
+    this.quotas = new Quotas(() => dependencies.layout.members.length);
   }
 
   /** The policy in force. `undefined`: there is none. */
   get table(): AccessTable | undefined {
-    const policy = this.dependencies.policy();
+    const { access: policy, clusterId } = this.dependencies.layout.map;
     if (policy !== this.#policy) {
       this.#policy = policy;
-      this.#table = policy && new AccessTable(policy, this.dependencies.clusterId);
+      this.#table = policy && new AccessTable(policy, clusterId);
     }
     return this.#table;
   }
@@ -147,7 +132,7 @@ class ShownCaller implements CallerRights {
       return { kind: 'overloaded', retryAfterMs, problem };
     }
     for (const { name } of users) quotas.begun(name);
-    dependencies.onOperation(identity);
+    dependencies.observer.operationStarted(identity);
     return undefined;
   }
 
@@ -160,7 +145,7 @@ class ShownCaller implements CallerRights {
     if (table === undefined) return;
     const identity = this.#nameIn(table);
     for (const { name } of quotaUsers(table, identity, bucket)) this.#control.quotas.moved(name, bytes);
-    this.#control.dependencies.onMoved(identity, bytes);
+    this.#control.dependencies.observer.bytesTransferred(identity, bytes);
   }
 
   /** Empty: the caller is not known. */
@@ -171,7 +156,7 @@ class ShownCaller implements CallerRights {
 
   keepsAdministering(next: AccessPolicy): boolean {
     if (this.#isTrusted) return true;
-    const known = this.#identifyBy(new AccessTable(next, this.#control.dependencies.clusterId));
+    const known = this.#identifyBy(new AccessTable(next, this.#control.dependencies.layout.map.clusterId));
     return rejectionOfCaller(known, 'administer', { kind: 'cluster' }) === undefined;
   }
 
@@ -227,7 +212,7 @@ class ShownCaller implements CallerRights {
     const identity = isDenied ? failure.identity : '';
     const problem = failure.kind === 'unauthenticated' ? failure.problem : `${identity} lacks ${permission}`;
     const address = this.#shown.address ?? '';
-    this.#control.dependencies.onRejected({ identity, address, permission, problem, isEnforced });
+    this.#control.dependencies.observer.rejected({ identity, address, permission, problem, isEnforced });
     return isEnforced ? failure : undefined;
   }
 }

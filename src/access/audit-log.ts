@@ -4,6 +4,7 @@
  */
 
 import { closeSync, openSync } from 'node:fs';
+import { ConfigError } from '../config/config-error.ts';
 import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import { LogOutput } from '../observe/log-output.ts';
@@ -62,7 +63,7 @@ export class AuditLog {
   #secondMs = Number.NEGATIVE_INFINITY;
   #rejections = 0;
 
-  /** Throws where the file cannot be opened. */
+  /** Throws ConfigError if the file can't be opened. */
   constructor(
     { env, log }: { readonly env: Pick<Env, 'clock' | 'timers'>; readonly log: Logger },
     { path, node, writes }: AuditLogOptions,
@@ -70,7 +71,11 @@ export class AuditLog {
     this.writes = writes;
     this.#env = env;
     this.#node = node;
-    this.#fd = openSync(path, 'a', 0o600);
+    try {
+      this.#fd = openSync(path, 'a', 0o600);
+    } catch (error) {
+      throw new ConfigError([`access.audit_log: the file cannot be opened: ${(error as Error).message}`]);
+    }
     const onRecovered = (linesLost: number): void =>
       log.error({ linesLost }, 'the audit log could not be written for a while, and lines are missing');
     this.#output = new LogOutput({ timers: env.timers, onRecovered }, this.#fd);
