@@ -7,6 +7,7 @@ import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { PlanProfile } from '../plan/seed-plan.ts';
+import { seedProcessEnvironment, seedProcessFlags } from '../tool/process-options.ts';
 
 /** What to look for, and where. */
 export interface HuntOptions {
@@ -45,10 +46,8 @@ const huntProcess = fileURLToPath(new URL('./hunt-process.ts', import.meta.url))
 export async function hunt({ version, profile, from, to }: HuntOptions): Promise<Sighting | undefined> {
   const child = spawn(
     process.execPath,
-    [huntProcess, version ?? '', String(from), String(to), profile ?? ''],
-    {
-      stdio: ['ignore', 'pipe', 'pipe'],
-    },
+    [...seedProcessFlags, huntProcess, version ?? '', String(from), String(to), profile ?? ''],
+    { env: seedProcessEnvironment, stdio: ['ignore', 'pipe', 'pipe'] },
   );
   let stderr = '';
   child.stderr.setEncoding('utf8').on('data', (text: string) => {

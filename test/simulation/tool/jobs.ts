@@ -2,6 +2,7 @@
 
 import { type ChildProcess, fork } from 'node:child_process';
 import type { RunCounts } from '../seed-result.ts';
+import { seedProcessEnvironment, seedProcessFlags } from './process-options.ts';
 import type { SeedOrder, SeedReport } from './seed-process.ts';
 
 export interface JobsOptions {
@@ -77,6 +78,8 @@ export function startJobs(options: JobsOptions): Jobs {
   function runProcess(order: SeedOrder): Promise<readonly number[]> {
     return new Promise((resolve, reject) => {
       const child = fork(options.program, [...options.arguments], {
+        execArgv: [...seedProcessFlags, ...process.execArgv],
+        env: seedProcessEnvironment,
         serialization: 'advanced',
         stdio: ['ignore', 'inherit', 'pipe', 'ipc'],
       });
