@@ -39,32 +39,28 @@ function readMembership(metrics: ClusterMetrics, { peers }: NodeParts): void {
   );
   metrics.probes.readWith(() => {
     const { reached, unreached, unanswered } = peers.probes;
-    return [
-      ['reached', reached],
-      ['unreached', unreached],
-      ['unanswered', unanswered],
-    ];
+    return { reached, unreached, unanswered };
   });
   metrics.localHealth.readWith(() => peers.healthScore);
   metrics.gossipRounds.readWith(() => gossip.counters.rounds);
-  metrics.gossipExchanges.readWith(() => [
-    ['answered', gossip.counters.exchanges],
-    ['failed', gossip.counters.exchangesFailed],
-  ]);
-  metrics.gossipBytes.readWith(() => [
-    ['sent', gossip.counters.bytesSent],
-    ['received', gossip.counters.bytesReceived],
-  ]);
+  metrics.gossipExchanges.readWith(() => ({
+    answered: gossip.counters.exchanges,
+    failed: gossip.counters.exchangesFailed,
+  }));
+  metrics.gossipBytes.readWith(() => ({
+    sent: gossip.counters.bytesSent,
+    received: gossip.counters.bytesReceived,
+  }));
   metrics.gossipIgnored.readWith(() => {
     const { counters } = gossip;
-    return [
-      ['refused-greeting', counters.refused],
-      ['malformed-frame', counters.malformedFrames],
-      ['unknown-member', counters.unknownMembers],
-      ['future-generation', counters.futureGenerations],
-      ['own-entries-claimed', counters.ownEntriesClaimed],
-      ['refused-delta', counters.rejectedDeltas],
-    ];
+    return {
+      'refused-greeting': counters.refused,
+      'malformed-frame': counters.malformedFrames,
+      'unknown-member': counters.unknownMembers,
+      'future-generation': counters.futureGenerations,
+      'own-entries-claimed': counters.ownEntriesClaimed,
+      'refused-delta': counters.rejectedDeltas,
+    };
   });
 }
 
@@ -83,12 +79,7 @@ function readRepair(metrics: ClusterMetrics, { store, trees, antiEntropy, env }:
   });
   metrics.treePartitions.readWith(() => {
     const { partitions, unbuilt, waiting, stored } = trees.progress;
-    return [
-      ['owned', partitions],
-      ['unbuilt', unbuilt],
-      ['waiting', waiting],
-      ['stored', stored],
-    ];
+    return { owned: partitions, unbuilt, waiting, stored };
   });
   metrics.treeRebuilds.readWith(() => trees.progress.rebuilt);
   metrics.treeRebuiltKeys.readWith(() => trees.progress.keysRead);
@@ -122,11 +113,11 @@ const placesMax = 16;
 
 function readTombstones(metrics: ClusterMetrics, { tombstones }: NodeParts): void {
   const { counters } = tombstones.collection;
-  metrics.tombstones.readWith(() => [
-    ['indexed', counters.indexed],
-    ['collectable', counters.collectable],
-    ['overdue', counters.overdue],
-  ]);
+  metrics.tombstones.readWith(() => ({
+    indexed: counters.indexed,
+    collectable: counters.collectable,
+    overdue: counters.overdue,
+  }));
   metrics.tombstonesCollected.readWith(() => counters.collected);
   metrics.tombstoneOldestSeconds.readWith(() => counters.oldestMs / 1000);
 }

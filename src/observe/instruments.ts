@@ -122,7 +122,7 @@ class Distribution implements HistogramSeries, Series {
 
 /** Returns one number, or one number for each value of the label. */
 type Reader = () => Read | Promise<Read>;
-type Read = number | Iterable<readonly [label: string, value: number]>;
+type Read = number | Iterable<readonly [label: string, value: number]> | Readonly<Record<string, number>>;
 
 /** A gauge or counter whose value another component keeps. It's read at each scrape, and has no series until it has a reader. */
 export class Reading extends Instrument {
@@ -136,11 +136,12 @@ export class Reading extends Instrument {
   async get(): Promise<object> {
     const read = (await this.#reader?.()) ?? [];
     const [labelName = 'of'] = this.declaration.labelNames;
-    const values =
-      typeof read === 'number'
-        ? [{ labels: {}, value: read }]
-        : Array.from(read, ([label, value]) => ({ labels: { [labelName]: label }, value }));
-    return { ...this.declaration, values };
+    if (typeof read === 'number') return { ...this.declaration, values: [{ labels: {}, value: read }] };
+    const entries = Symbol.iterator in read ? [...read] : Object.entries(read);
+    return {
+      ...this.declaration,
+      values: entries.map(([label, value]) => ({ labels: { [labelName]: label }, value })),
+    };
   }
 }
 

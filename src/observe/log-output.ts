@@ -4,6 +4,7 @@
  */
 
 import sonicBoom from 'sonic-boom';
+import { sleep } from '../env/async.ts';
 import type { Timer, Timers } from '../env/env.ts';
 
 /** Memory for lines that wait until the log can be written again. */
@@ -25,7 +26,7 @@ type Outcome = 'written' | 'reader-is-slow' | 'failed' | 'lost';
 /** One log on an open file descriptor. The descriptor of a pipe or terminal must not block: see `src/cli/server/serving-output.ts`. */
 export class LogOutput {
   readonly #stream: sonicBoom.SonicBoom;
-  readonly #dependencies: LogOutputDependencies;
+  readonly #deps: LogOutputDependencies;
   #linesLost = 0;
   /** Lines lost since `onRecovered` was last called. */
   #linesLostNow = 0;
@@ -35,7 +36,7 @@ export class LogOutput {
   #outcome: Outcome = 'written';
 
   constructor(dependencies: LogOutputDependencies, fd: number) {
-    this.#dependencies = dependencies;
+    this.#deps = dependencies;
     this.#stream = new sonicBoom.SonicBoom({
       fd,
       // The line is written before `write` returns, so the last lines of a process that dies are not lost.
@@ -67,8 +68,7 @@ export class LogOutput {
 
   /** Resolves when no text is waiting for a slow reader. For output that must not be dropped. */
   async drained(): Promise<void> {
-    while (this.#retry !== undefined && this.#outcome !== 'failed')
-      await new Promise<void>((resolve) => this.#dependencies.timers.after(retryMs, resolve));
+    while (this.#retry !== undefined && this.#outcome !== 'failed') await sleep(this.#deps.timers, retryMs);
   }
 
   /**
@@ -90,7 +90,7 @@ export class LogOutput {
     // The listeners above may have changed the outcome by now.
     const outcome = this.#outcome as Outcome;
     if (outcome === 'written') this.#recovered();
-    else this.#retry ??= this.#dependencies.timers.every(retryMs, () => this.#attempt(''));
+    else this.#retry ??= this.#deps.timers.every(retryMs, () => this.#attempt(''));
     return outcome;
   }
 
@@ -100,6 +100,6 @@ export class LogOutput {
     const linesLost = this.#linesLostNow;
     if (linesLost === 0) return;
     this.#linesLostNow = 0;
-    this.#dependencies.onRecovered(linesLost);
+    this.#deps.onRecovered(linesLost);
   }
 }
