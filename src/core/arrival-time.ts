@@ -1,11 +1,11 @@
 /**
- * How long ago a message may have arrived that a process reads only now. A process that stood still (a stopped or starved machine,
- * a long pause of the garbage collector) finds in its sockets what came meanwhile. The senders may have given up long ago.
+ * Estimates when a message arrived. After a pause, such as a suspended VM or a long garbage collection, a process finds old
+ * messages in its sockets. Their senders may have timed out long ago.
  */
 
-/** A process stood still if `alive` was not called for longer than this. */
+/** The process counts as paused if `alive` isn't called for longer than this. */
 const standstillMs = 500;
-/** After it goes on, a process needs at most this long to read what came meanwhile. */
+/** The time that a process needs after a pause to read its backlog. */
 const catchUpMs = 250;
 
 /** All times are monotonic milliseconds. */

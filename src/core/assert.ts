@@ -1,6 +1,4 @@
-/** Programming mistakes. Operating errors (a full disk, a slow peer) never come through here. */
-
-/** Throws when `condition` is false: the caller broke a rule that this code relies on. */
+/** Throws if `condition` is false. Use it only for programming errors, not for operational ones such as a full disk. */
 export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new Error(`assertion failed: ${message}`);
 }

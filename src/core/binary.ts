@@ -1,16 +1,16 @@
 /**
- * Reading and writing of the store's own formats: little-endian, minimal varints of up to 53 bits. Every read checks
- * its bounds; what does not parse exactly is refused with `MalformedError`.
+ * Reads and writes Kindred's binary formats, which use little-endian integers and minimal varints of up to 53 bits. Every read
+ * checks its bounds, and invalid input throws `MalformedError`.
  */
 
 import { allocateBytes } from './byte-slab.ts';
 
-/** Bytes that are not what their format says. Never a programming mistake: they came from a disk or a network. */
+/** Invalid bytes from a disk or the network. This is never a programming error. */
 export class MalformedError extends Error {
   override readonly name = 'MalformedError';
 }
 
-/** A checksum over a range of bytes, passed in because core imports nothing (CRC-32, IEEE polynomial). */
+/** A CRC-32 (IEEE) function. It's passed in because core can't import packages. */
 export type Crc32 = (bytes: Uint8Array) => number;
 
 const twoTo32 = 0x1_0000_0000;
@@ -25,13 +25,13 @@ export function varintLength(value: number): number {
   return length;
 }
 
-/** Where bytes are written to, or counted first. */
+/** A destination that either writes bytes or only counts them. */
 export interface ByteSink {
   u8(value: number): void;
   u32(value: number): void;
   varint(value: number): void;
   raw(bytes: Uint8Array): void;
-  /** Some bytes of an array: for a few of them cheaper than a view. */
+  /** Appends a range of an array. For short ranges, this is cheaper than creating a view. */
   part(bytes: Uint8Array, from: number, length: number): void;
 }
 
@@ -60,7 +60,7 @@ export class ByteMeter implements ByteSink {
   }
 }
 
-/** Appends to a buffer of known size. The caller has measured: writing past the end is a programming mistake. */
+/** Appends to a buffer of fixed size. The caller must measure the size first, because writes aren't bounds-checked. */
 export class ByteWriter implements ByteSink {
   readonly bytes: Uint8Array;
   #at = 0;
@@ -114,18 +114,18 @@ export class ByteWriter implements ByteSink {
   }
 }
 
-/** Takes what is of unknown length, such as a state, before it is copied into the record that it is a part of. */
+/** A growable buffer for data of unknown length, such as a CRDT state that is later copied into its record. */
 export class ScratchWriter implements ByteSink {
   #bytes = new Uint8Array(scratchBytes);
   #at = 0;
 
-  /** Forgets what was written. The buffer is used again, unless something unusually large was in it. */
+  /** Discards the contents. The buffer is reused unless it has grown unusually large. */
   clear(): void {
     this.#at = 0;
     if (this.#bytes.length > scratchBytesMax) this.#bytes = new Uint8Array(scratchBytes);
   }
 
-  /** What was written since `clear`: a view that is good until the next one. */
+  /** A view of the contents, which is valid until the next `clear`. */
   get written(): Uint8Array {
     return this.#bytes.subarray(0, this.#at);
   }
@@ -167,7 +167,7 @@ export class ScratchWriter implements ByteSink {
     for (let i = 0; i < length; i++) into[at + i] = bytes[from + i] as number;
   }
 
-  /** Makes room for so many bytes, and returns where they begin. */
+  /** Reserves `length` bytes and returns their offset. */
   #take(length: number): number {
     const at = this.#at;
     const end = at + length;
@@ -183,7 +183,7 @@ export class ScratchWriter implements ByteSink {
 
 const scratchBytes = 4 * 1024;
 const scratchBytesMax = 256 * 1024;
-/** Of 53 bits. */
+/** The length of a 53-bit varint. */
 const varintBytesMax = 8;
 
 export class ByteReader {
@@ -220,11 +220,11 @@ export class ByteReader {
     );
   }
 
-  /** An unsigned integer below 2^53 in eight bytes. */
+  /** Reads an eight-byte unsigned integer below 2^53. */
   u53(): number {
     const low = this.u32();
     const high = this.u32();
-    if (high >= 0x20_0000) throw new MalformedError('integer of more than 53 bits');
+    if (high >= 0x20_0000) throw new MalformedError('integer exceeds 53 bits');
     return high * twoTo32 + low;
   }
 
@@ -235,28 +235,27 @@ export class ByteReader {
       const byte = this.u8();
       value += (byte & 0x7f) * scale;
       if (byte < 0x80) {
-        // Minimal form only: equal values must be equal bytes.
-        if (byte === 0 && length > 1) throw new MalformedError('integer in a longer form than needed');
-        if (value > Number.MAX_SAFE_INTEGER) throw new MalformedError('integer of more than 53 bits');
+        // Only the minimal form is valid, so that equal values have equal bytes.
+        if (byte === 0 && length > 1) throw new MalformedError('integer is not minimally encoded');
+        if (value > Number.MAX_SAFE_INTEGER) throw new MalformedError('integer exceeds 53 bits');
         return value;
       }
       scale *= 0x80;
     }
-    throw new MalformedError('integer of more than 53 bits');
+    throw new MalformedError('integer exceeds 53 bits');
   }
 
-  /** What is read. */
   get source(): Uint8Array {
     return this.#bytes;
   }
 
-  /** A view of the next `length` bytes: it aliases the input. */
+  /** Returns a view of the next `length` bytes, without copying them. */
   view(length: number): Uint8Array {
     const from = this.skip(length);
     return this.#bytes.subarray(from, from + length);
   }
 
-  /** Passes the next `length` bytes, and returns where in `source` they begin. */
+  /** Skips `length` bytes and returns their offset in `source`. */
   skip(length: number): number {
     if (length > this.remaining) throw new MalformedError('truncated');
     const from = this.#at;

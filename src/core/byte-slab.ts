@@ -1,21 +1,21 @@
 /**
- * Small byte arrays, cut from larger ones. A separate array has memory outside of the collector's heap. To allocate, track and
- * free it costs more than its bytes do, and each operation makes a dozen arrays.
+ * Allocates small byte arrays from shared slabs. A separate array needs off-heap memory that is expensive to allocate, track and
+ * free, and each operation creates about a dozen arrays.
  */
 
-/** Large enough to be needed rarely. Small enough that one kept array does not hold much other memory. */
+/** Larger slabs are allocated less often, but a long-lived slice then retains more memory. */
 const slabBytes = 64 * 1024;
 /** Larger arrays get a buffer of their own, because a few of them would fill a slab. */
 const sliceBytesMax = 4 * 1024;
-/** Slices begin at offsets where a number of eight bytes may begin. */
+/** Slices are aligned for eight-byte numbers. */
 const alignment = 8;
 
 let slab = new ArrayBuffer(slabBytes);
 let at = 0;
 
 /**
- * Returns `size` zero bytes. Their `buffer` is shared with other arrays, so use `byteOffset`. Copy what is kept for long, because
- * it keeps the whole slab in memory.
+ * Returns `size` zeroed bytes. Their `buffer` is shared with other arrays, so respect `byteOffset`. Copy any long-lived array,
+ * because it retains the whole slab.
  */
 export function allocateBytes(size: number): Uint8Array {
   if (size > sliceBytesMax) return new Uint8Array(size);

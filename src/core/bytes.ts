@@ -1,6 +1,4 @@
-/** Byte strings: order, equality, and a form that a Map can key on. */
-
-/** Lexicographic order by unsigned byte, the order of every storage engine. */
+/** Compares lexicographically by unsigned byte, as every storage engine does. */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   const length = Math.min(a.length, b.length);
   for (let i = 0; i < length; i++) {
@@ -16,7 +14,7 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return true;
 }
 
-/** One character per byte (Latin-1): a collision-free Map key, cheaper than hex. Not for people. */
+/** Returns a collision-free Map key with one Latin-1 character per byte. It's cheaper than hex, but not readable. */
 export function mapKeyOf(bytes: Uint8Array): string {
   let text = '';
   for (let i = 0; i < bytes.length; i++) text += String.fromCharCode(bytes[i] as number);
@@ -25,7 +23,7 @@ export function mapKeyOf(bytes: Uint8Array): string {
 
 const hexDigits = '0123456789abcdef';
 
-/** Lower-case hexadecimal, two digits a byte. */
+/** Returns lowercase hexadecimal. */
 export function toHex(bytes: Uint8Array): string {
   let text = '';
   for (let i = 0; i < bytes.length; i++) {

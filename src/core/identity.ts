@@ -1,24 +1,23 @@
-/** Names of things that must never be mistaken for one another. */
+/** Branded identifier types, so that the compiler rejects one kind of ID in place of another. */
 
 declare const brand: unique symbol;
 
-/** The configured name of a node: `[a-z0-9-]{1,63}`. It may get a new disk, and then a new replica id. */
+/** The configured name of a node, `[a-z0-9-]{1,63}`. A node that gets a new disk keeps its name but gets a new replica ID. */
 export type NodeId = string & { readonly [brand]: 'NodeId' };
 
 /**
- * A data store's random id, a positive integer below 2^53, made with the store and kept inside it. A node whose data
- * directory is emptied, restored or replaced gets a new one, because it can no longer prove what it acknowledged. In dots
- * it is followed by `nextReplicaId` once the store has used up its epochs.
+ * A store's random ID, a positive integer below 2^53 that is saved in the store. A node gets a new one when its data directory is
+ * emptied, restored or replaced, because it may have lost acknowledged writes. Dots switch to `nextReplicaId` when the store runs
+ * out of epochs.
  */
 export type ReplicaId = number & { readonly [brand]: 'ReplicaId' };
 
-/** Ids of stores differ in their lower 43 bits; the upper 10 count the ids that one store has gone through. */
+/** The lower 43 bits of an ID identify the store. The upper 10 bits count the IDs that the store has used. */
 const stores = 2 ** 43;
 const idsOfStore = 2 ** 10;
-/** Epochs under one id. */
 const epochsOfId = 2 ** 32;
 
-/** Index of one of the Q equal cuts of the ring. */
+/** The index of one of the ring's Q equal ranges. */
 export type PartitionId = number & { readonly [brand]: 'PartitionId' };
 
 export function nodeId(text: string): NodeId {
@@ -33,21 +32,18 @@ export function partitionId(index: number): PartitionId {
   return index as PartitionId;
 }
 
-/** The part that all ids of one store share, and that no two stores share. It tells which store made a dot. */
+/** Returns the part of a replica ID that identifies its store. */
 export function storeOf(replicaId: number): number {
   return replicaId % stores;
 }
 
-/** The next id for dots of a store that has used up all epochs under this one. After the 1,024th id comes the first one again. */
+/** Returns the ID that a store uses after it runs out of epochs. The IDs wrap around after 1,024. */
 export function nextReplicaId(replicaId: number): ReplicaId {
   const next = replicaId + stores;
   return (next <= Number.MAX_SAFE_INTEGER ? next : storeOf(replicaId)) as ReplicaId;
 }
 
-/**
- * The place of an epoch among all that a store gives out, also under its later ids: the next epoch has a greater one. `madeWith`: the id
- * that the store was made with.
- */
+/** Returns a number that orders an epoch among all epochs of a store, across its IDs. `madeWith` is the store's first ID. */
 export function epochPlace(
   madeWith: number,
   { replica, epoch }: { readonly replica: number; readonly epoch: number },
@@ -56,5 +52,5 @@ export function epochPlace(
   return idsBefore * epochsOfId + epoch;
 }
 
-/** Stands for whichever node leads a linearizable key. No data store has this id. */
+/** A placeholder for the leader of a linearizable key. No store has this ID. */
 export const revisionReplica: ReplicaId = replicaId(1);

@@ -1,25 +1,23 @@
 /**
- * A Map and a Set for entries that come and go all the time in an object that lives long, such as calls under way or open
- * streams.
+ * A Map and a Set for short-lived entries in a long-lived object, such as in-flight calls or open streams.
  *
- * V8 gives a Map a new table whenever deleted entries have filled the old one. The old table keeps a pointer to the new one, for
- * iterators that are under way. Once a table has grown old, small collections treat it as alive although nobody uses it, and with
- * it the next table, and the one after that. So every entry there ever was survives until the next full collection (nepotism:
- * Jones, Hosking and Moss, The Garbage Collection Handbook, chapter 9). A node spent most of its pauses on calls that had long
- * been answered. So the entries move to a new Map before the chain gets long.
+ * V8 gives a Map a new table when deleted entries fill the old one, and the old table points to the new one for the sake of active
+ * iterators. Once a table is in the old generation, minor collections treat it as live, along with the whole chain of later tables.
+ * Every past entry then survives until a full collection (nepotism: Jones, Hosking and Moss, "The Garbage Collection Handbook",
+ * chapter 9). These classes copy their entries to a new Map before the chain gets long.
  */
 
-/** The entries move after so many additions, or as many as there are entries: then moving one costs each addition next to nothing. */
+/** Entries are copied after this many additions, or after as many as there are entries, which keeps the amortized cost constant. */
 const additionsMin = 128;
 
-/** Larger maps are not moved, because moving a hundred thousand entries would make every request wait. */
+/** Larger maps aren't copied, because that would delay every request. */
 const movedMax = 10_000;
 
-/** Behaves as a Map, in the order of its entries and while it is walked, too. */
+/** Behaves like a Map, including its order and its behavior during iteration. */
 export class RenewedMap<Key, Value> {
   #entries = new Map<Key, Value>();
   #additions = 0;
-  /** Iterations under way. They would not see changes in another Map. */
+  /** The number of active iterations. They wouldn't see changes to a new Map. */
   #walks = 0;
 
   get size(): number {
@@ -45,19 +43,17 @@ export class RenewedMap<Key, Value> {
     this.#additions = 0;
   }
 
-  /** Whether it was there. */
   delete(key: Key): boolean {
     return this.#entries.delete(key);
   }
 
   clear(): void {
-    // An iteration under way must end here.
+    // Active iterations must end here.
     if (this.#walks > 0) this.#entries.clear();
     else this.#entries = new Map();
     this.#additions = 0;
   }
 
-  /** Oldest first. */
   *keys(): IterableIterator<Key> {
     this.#walks++;
     try {
@@ -67,7 +63,6 @@ export class RenewedMap<Key, Value> {
     }
   }
 
-  /** Oldest first. */
   *values(): IterableIterator<Value> {
     this.#walks++;
     try {
@@ -77,7 +72,6 @@ export class RenewedMap<Key, Value> {
     }
   }
 
-  /** Oldest first. */
   *[Symbol.iterator](): IterableIterator<[Key, Value]> {
     this.#walks++;
     try {
@@ -88,7 +82,7 @@ export class RenewedMap<Key, Value> {
   }
 }
 
-/** Behaves as a Set, in the order of its items and while it is walked, too. */
+/** Behaves like a Set, including its order and its behavior during iteration. */
 export class RenewedSet<Item> {
   readonly #items = new RenewedMap<Item, Item>();
 
@@ -104,12 +98,10 @@ export class RenewedSet<Item> {
     this.#items.set(item, item);
   }
 
-  /** Whether it was there. */
   delete(item: Item): boolean {
     return this.#items.delete(item);
   }
 
-  /** Oldest first. */
   [Symbol.iterator](): IterableIterator<Item> {
     return this.#items.values();
   }

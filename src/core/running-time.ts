@@ -1,10 +1,9 @@
 /**
- * Running time: how long a data store has been served, in milliseconds, over all of its processes together. The ages that
- * decide whether something may be thrown away are measured in it, because a wall clock that jumps by a year must not make
- * anything a year old. While no process runs it stands still, and it never goes faster than real time.
+ * Running time is the total time that processes have served a store. It pauses while no process runs, and never runs faster than
+ * real time. Ages that decide whether data may be discarded use it, so that a wall-clock jump can't make data look old.
  */
 
-/** A gap between two looks at the clock counts for at most this: beyond it the process was stopped, and heard nobody. */
+/** The cap on the time between two clock readings. A longer gap means that the process was paused and received no messages. */
 const gapMsMax = 1_000;
 
 export class RunningTime {
@@ -12,14 +11,14 @@ export class RunningTime {
   #lookedMs: number;
   #totalMs: number;
 
-  /** `startAtMs`: what was stored of it. It has to be asked at least once a second, or it falls behind. */
+  /** `startAtMs` is the stored running time. Call `now` at least once a second, or the running time falls behind. */
   constructor(monotonicMs: () => number, startAtMs: number) {
     this.#monotonicMs = monotonicMs;
     this.#lookedMs = monotonicMs();
     this.#totalMs = startAtMs;
   }
 
-  /** Whole milliseconds, never going back. */
+  /** Returns whole milliseconds, and never decreases. */
   now(): number {
     const nowMs = this.#monotonicMs();
     this.#totalMs += Math.min(gapMsMax, Math.max(0, nowMs - this.#lookedMs));
@@ -27,7 +26,7 @@ export class RunningTime {
     return Math.floor(this.#totalMs);
   }
 
-  /** Moves the running time on to at least this value, because something that was stored already has it. */
+  /** Advances the running time to at least `totalMs`, because stored data already contains that time. */
   atLeast(totalMs: number): void {
     if (totalMs > this.#totalMs) this.#totalMs = totalMs;
   }

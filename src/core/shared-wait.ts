@@ -1,25 +1,23 @@
-/** Items that wait for the same promise. */
 interface WaitingGroup<Item> {
   readonly promise: Promise<unknown>;
   readonly items: Item[];
 }
 
 /**
- * Tells those that wait for the same promise, all at once. The records of a batch are stored together: a promise and closures for each of
- * them would cost more than what is decided about it.
+ * Notifies all items that wait for the same promise with one callback. The records of a batch are stored together, and a promise
+ * and closures for each record would cost more than the rest of its processing.
  */
 export class SharedWait<Item> {
   readonly #ended: (item: Item, error: unknown) => void;
   readonly #groups = new Set<WaitingGroup<Item>>();
-  /** The newest group. */
   #last: WaitingGroup<Item> | undefined;
 
-  /** `ended` is called for each item, in their order. `error`: the reason when the promise was rejected. Must not throw. */
+  /** `ended` is called for each item in order, with the error if the promise was rejected. It must not throw. */
   constructor(ended: (item: Item, error: unknown) => void) {
     this.#ended = ended;
   }
 
-  /** `ended` is told of the item once the promise has settled. */
+  /** Calls `ended` for the item after the promise settles. */
   add(promise: Promise<unknown>, item: Item): void {
     if (this.#last?.promise === promise) {
       this.#last.items.push(item);
@@ -36,7 +34,6 @@ export class SharedWait<Item> {
     promise.then(() => settled(), settled);
   }
 
-  /** All that wait. */
   *[Symbol.iterator](): IterableIterator<Item> {
     for (const { items } of this.#groups) yield* items;
   }

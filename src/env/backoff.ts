@@ -1,10 +1,8 @@
-/** Exponential backoff with full jitter, so that the nodes of a cluster do not all retry a lost node at the same moments. */
-
 import { assert } from '../core/assert.ts';
 import { sleep } from './async.ts';
 import type { Random, Timers } from './env.ts';
 
-/** How long to wait before the next attempt. */
+/** Exponential backoff with full jitter, so that nodes don't all retry at the same moment. */
 export class Backoff {
   readonly #random: Random;
   readonly #msMin: number;
@@ -22,7 +20,7 @@ export class Backoff {
     this.#ceilingMs = options.msMin;
   }
 
-  /** The milliseconds to wait now, uniform between 0 and a ceiling. The ceiling starts at `msMin` and doubles up to `msMax`. */
+  /** Returns a uniformly random delay between 0 and a ceiling. The ceiling starts at `msMin` and doubles up to `msMax`. */
   next(): number {
     const delayMs = this.#random.fraction() * this.#ceilingMs;
     this.#ceilingMs = Math.min(this.#msMax, this.#ceilingMs * 2);
@@ -34,7 +32,7 @@ export class Backoff {
     return sleep(timers, this.next(), signal);
   }
 
-  /** Starts over: the last attempt worked. */
+  /** Resets the ceiling after a successful attempt. */
   reset(): void {
     this.#ceilingMs = this.#msMin;
   }

@@ -1,6 +1,5 @@
 /**
- * Watches the deadlines of many operations with one timer. Hardly any deadline is reached, and a timer for each would cost more
- * than most steps of an operation.
+ * Tracks the deadlines of many operations with one timer. Few deadlines are ever reached, and a timer per operation is expensive.
  */
 
 import { RenewedMap } from '../core/renewed-map.ts';
@@ -10,7 +9,7 @@ export class Deadlines<Item> {
   readonly #env: Pick<Env, 'clock' | 'timers'>;
   readonly #reached: (item: Item) => void;
   readonly #items = new RenewedMap<Item, number>();
-  /** Set to the earliest known deadline, whose operation may have ended since. */
+  /** Fires at the earliest known deadline, even if that operation has already finished. */
   #timer: Timer | undefined;
   #timerMs = Number.POSITIVE_INFINITY;
 
@@ -20,7 +19,7 @@ export class Deadlines<Item> {
     this.#reached = reached;
   }
 
-  /** `deadlineMs`: on the monotonic clock. */
+  /** `deadlineMs` is a monotonic time. */
   add(item: Item, deadlineMs: number): void {
     this.#items.set(item, deadlineMs);
     if (deadlineMs < this.#timerMs) this.#watch(deadlineMs);

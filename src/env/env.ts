@@ -1,13 +1,12 @@
 /**
- * Everything that a node takes from the machine besides its disk and its network: time and chance. `systemEnv()` is the real one,
- * and the simulator passes its own. So nothing outside src/env and src/cli may read a clock, set a timer or draw a random number
- * in any other way.
+ * A node's source of time and randomness. Production uses `systemEnv()`, and the simulator passes its own. Code outside src/env and
+ * src/cli must not read a clock, set a timer or generate a random number in any other way.
  */
 
 import type { RarePath } from './rare-path.ts';
 
 export interface Clock {
-  /** Milliseconds that never go back, from an arbitrary start. For durations and deadlines inside this process. */
+  /** Returns monotonic milliseconds from an arbitrary origin. Use it for durations and deadlines within this process. */
   monotonicMs(): number;
   /**
    * Microseconds since 1970, as an integer below 2^53. It jumps when the machine's clock is set, so use it for timestamps and use
@@ -23,16 +22,16 @@ export interface Timer {
 export interface Timers {
   /** Calls `task` once after `delayMs`. The timer does not keep the process alive. */
   after(delayMs: number, task: () => void): Timer;
-  /** Calls `task` every `intervalMs` until cancelled. Does not keep the process alive. */
+  /** Calls `task` every `intervalMs` until it's canceled. The timer does not keep the process alive. */
   every(intervalMs: number, task: () => void): Timer;
-  /** Calls `task` at the end of this tick, when everything that is ready now has run. Batches end here. */
+  /** Calls `task` after the event loop has run everything that is ready now. This is where batches are flushed. */
   endOfTick(task: () => void): void;
 }
 
 export interface Random {
-  /** Uniform in [0, 1). */
+  /** Returns a uniformly random number in [0, 1). */
   fraction(): number;
-  /** A uniform integer from 1 to 2^53 - 1, in production from a cryptographic source. For ids that must never collide. */
+  /** Returns a random integer from 1 to 2^53 - 1, for IDs that must not collide. Production uses a cryptographic source. */
   id53(): number;
 }
 
@@ -40,6 +39,6 @@ export interface Env {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
-  /** Whether to take a rare path here. Always false on a real machine, and random in the simulator. */
+  /** Whether to trigger a fault injection point. It's always false in production, and random in the simulator. */
   readonly rarePath: (path: RarePath) => boolean;
 }

@@ -1,12 +1,9 @@
-/** Names for keys in Maps, which compare strings by content but arrays by identity. */
+/** Converts keys to strings for Maps, which compare arrays by identity. */
 
 let lastNamed: Uint8Array | undefined;
 let lastName = '';
 
-/**
- * The bytes as a Map key, with one character for each byte. Remembers the last array, because each operation asks for its key's
- * name several times.
- */
+/** Returns a string with one character per byte. It caches the last result, because each operation needs it several times. */
 export function nameOf(bytes: Uint8Array): string {
   if (bytes === lastNamed) return lastName;
   lastName = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('latin1');
@@ -14,7 +11,7 @@ export function nameOf(bytes: Uint8Array): string {
   return lastName;
 }
 
-/** The bytes that have this name, in a new array. */
+/** The inverse of `nameOf`. Returns a new array. */
 export function bytesOfName(name: string): Uint8Array {
   return Buffer.from(name, 'latin1');
 }

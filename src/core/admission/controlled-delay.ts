@@ -1,48 +1,45 @@
 /**
- * Decides how long a call may wait for its turn and still be worth serving. A queue that becomes empty now and then only evens
- * out bursts, and may be long. A queue that has not been empty for a while is standing: more calls arrive than can be served, and
- * everybody in it gets a late answer without any benefit (Nichols and Jacobson, Controlling Queue Delay, ACM Queue 2012; in the
- * form of Maurer, Fail at Scale, ACM Queue 2015).
+ * Decides how long a call may wait in a queue and still be worth serving. A queue that regularly empties only absorbs bursts, so it
+ * may be long. A standing queue never empties, because calls arrive faster than they are served, and it only adds latency. See
+ * Nichols and Jacobson, "Controlling Queue Delay" (2012), as adapted in Maurer, "Fail at Scale" (2015).
  *
- * A queue is judged only by what is left after some of it was served, and only a part of the time between two such looks counts.
- * So a process that stood still for a while does not take what waited meanwhile for overload. Neither does it while it catches
- * up: a queue that gets shorter is not standing, however long that takes, because more calls are served than arrive.
+ * The queue is measured only after serving some of it, and the time between two measurements is capped. This keeps a process that
+ * was paused from mistaking its backlog for overload. A shrinking queue is never a standing queue, however long it takes to drain.
  */
 
 export interface ControlledDelayOptions {
-  /** Calls that have waited longer than this in a standing queue are refused, in milliseconds. */
+  /** In a standing queue, calls that have waited longer than this are rejected. */
   readonly standingMsMax: number;
-  /** A queue is standing if it was not empty for this long and did not get shorter, in milliseconds. */
+  /** A queue is standing if it has neither emptied nor shrunk for this long. */
   readonly burstMs: number;
 }
 
-/** The most time between two looks that counts. Work seldom takes longer, but a process that stands still does. */
+/** The cap on the time between two measurements. A longer gap usually means that the process was paused. */
 const betweenLooksMsMax = 25;
-/** A queue gets shorter if no more than this part of it is left after `burstMs`. Then everybody in it is served soon. */
+/** A queue is shrinking if at most this fraction of it is left after `burstMs`. */
 const shorterShare = 7 / 8;
 
 export class ControlledDelay {
   readonly #options: ControlledDelayOptions;
-  /** How long the queue has not been empty, up to the last look. Begins again when the queue was found to get shorter. */
+  /** How long the queue has been nonempty, as of the last measurement. Resets when the queue shrinks. */
   #leftForMs = 0;
-  /** The length of the queue when that time began. */
+  /** The length of the queue at the start of that period. */
   #leftAtFirst = 0;
   #isStanding = false;
-  /** The last time at which the queue was not empty. `undefined`: it was empty. */
+  /** The last time that the queue was nonempty, or `undefined` if it has emptied since. */
   #leftAtMs: number | undefined;
 
   constructor(options: ControlledDelayOptions) {
     this.#options = options;
   }
 
-  /** Everything in the queue has been served. */
   emptied(): void {
     this.#leftForMs = 0;
     this.#leftAtMs = undefined;
     this.#isStanding = false;
   }
 
-  /** Some of the queue has been served, and `count` calls are left at `nowMs`. */
+  /** Records that `count` calls are left after serving part of the queue. */
   left(nowMs: number, count: number): void {
     if (this.#leftAtMs === undefined) this.#leftAtFirst = count;
     else this.#leftForMs += Math.min(nowMs - this.#leftAtMs, betweenLooksMsMax);
@@ -53,7 +50,6 @@ export class ControlledDelay {
     this.#leftAtFirst = count;
   }
 
-  /** Whether a call that has waited since `sinceMs` is refused at `nowMs`. */
   isTooLate(sinceMs: number, nowMs: number): boolean {
     return this.#isStanding && nowMs - sinceMs > this.#options.standingMsMax;
   }

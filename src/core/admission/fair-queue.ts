@@ -1,20 +1,20 @@
 /**
- * A queue with a fair share for everybody: one queue for each owner, from which one item is taken in turn (Nagle, On Packet
- * Switches With Infinite Storage, RFC 970). An owner that asks for ten times as much only makes itself wait longer.
+ * A fair queue: each owner has its own queue, and the owners are served round-robin (Nagle, "On Packet Switches With Infinite
+ * Storage", RFC 970). An owner that sends ten times as much only delays itself.
  *
- * Laws (test/property/overload.test.ts): items of one owner come out in their order; if two owners have waiting items, neither
- * gets two turns in a row; nothing is lost or doubled.
+ * Invariants (test/property/overload.test.ts): an owner's items keep their order, no owner is served twice in a row while another
+ * is waiting, and no item is lost or duplicated.
  */
 
 interface Owner<Item> {
   items: (Item | undefined)[];
-  /** The index of the next item. Shifting the array would cost its whole length. */
+  /** The index of the next item. This avoids `shift`, which takes linear time. */
   next: number;
 }
 
 export class FairQueue<Item> {
   #owners = new Map<object, Owner<Item>>();
-  /** Owners with items, in the order of their turns. */
+  /** The owners that have items, in round-robin order. */
   #turns: Owner<Item>[] = [];
   #nextTurn = 0;
   #size = 0;
@@ -23,7 +23,7 @@ export class FairQueue<Item> {
     return this.#size;
   }
 
-  /** Places held for items, waiting ones and others: for the test that it stays bounded. */
+  /** The number of array slots in use, including served ones. Tests check that it stays bounded. */
   get slots(): number {
     let slots = this.#turns.length;
     for (const owner of this.#owners.values()) slots += owner.items.length;
@@ -41,14 +41,13 @@ export class FairQueue<Item> {
     owner.items.push(item);
   }
 
-  /** The next item. `undefined`: the queue is empty. */
   take(): Item | undefined {
     const owner = this.#turns[this.#nextTurn];
     if (owner === undefined) return undefined;
     this.#nextTurn++;
     this.#size--;
     const item = owner.items[owner.next] as Item;
-    // Items that have had their turn must not be kept alive, even if the owner's queue is never empty.
+    // Release served items, even if the owner's queue never empties.
     owner.items[owner.next++] = undefined;
     if (owner.next >= compactAfter && 2 * owner.next > owner.items.length) {
       owner.items.splice(0, owner.next);
@@ -59,14 +58,14 @@ export class FairQueue<Item> {
       owner.items = [];
       owner.next = 0;
     }
-    // Owners are connections, which come and go. All of them are forgotten when the queue is empty.
+    // Owners are short-lived connections, so forget them whenever the queue is empty.
     if (this.#size === 0) this.#clear();
     else if (this.#nextTurn >= compactAfter) this.#compact();
     return item;
   }
 
   #clear(): void {
-    // Not cleared, because V8 would keep the room for everything that was ever in it (core/renewed-map.ts).
+    // Replace the map, because V8 would keep the capacity of a cleared one (core/renewed-map.ts).
     this.#owners = new Map();
     this.#turns = [];
     this.#nextTurn = 0;
@@ -79,5 +78,5 @@ export class FairQueue<Item> {
   }
 }
 
-/** Finished turns and items are removed in groups of this many. */
+/** Served entries are removed in batches of this size. */
 const compactAfter = 1_024;

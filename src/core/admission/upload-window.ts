@@ -1,19 +1,18 @@
 /**
- * How much a client may send ahead of its reader. A stream delivers at most one window in a round trip, so a large request from a
- * distant client needs a large window. What is sent ahead may have to be kept in memory, so there is a budget for all clients
- * together.
+ * Flow control for uploads. A stream delivers at most one window per round trip, so a large request from a distant client needs a
+ * large window. The node may have to buffer the whole window, so all clients share one budget.
  */
 
-/** The maximum speed of a stream in bytes per millisecond: 16 MB a second. */
+/** The maximum speed of a stream, which is 16 MB per second. */
 const bytesPerMs = 16 * 1024;
 const windowBytesMax = 4 * 1024 * 1024;
 
-/** The window in bytes that gives a stream its full speed at this round trip. */
+/** Returns the window in bytes that lets a stream reach full speed with this round-trip time. */
 export function uploadWindow(roundTripMs: number): number {
   return Math.min(Math.ceil(roundTripMs * bytesPerMs), windowBytesMax);
 }
 
-/** The bytes that all clients together may send ahead, beyond the windows that every stream has. */
+/** The number of bytes that all clients together may send beyond their streams' initial windows. */
 export class UploadBudget {
   #left: number;
 
@@ -21,7 +20,7 @@ export class UploadBudget {
     this.#left = bytes;
   }
 
-  /** Takes all of the bytes, or none if fewer are left. Each true is followed by one `giveBack` with the same bytes. */
+  /** Reserves all of the bytes or none of them. After a reservation, call `giveBack` once with the same number. */
   take(bytes: number): boolean {
     if (bytes > this.#left) return false;
     this.#left -= bytes;

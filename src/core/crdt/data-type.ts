@@ -1,12 +1,12 @@
 /**
- * Data types that merge by themselves (Shapiro, Preguica, Baquero, Zawirski, "Conflict-free replicated data types", 2011), and the
- * contract of all of them. Replicas exchange whole states. Each state comes with the clock of what its replica has seen.
+ * The contract of all CRDTs (Shapiro, Preguica, Baquero and Zawirski, "Conflict-free replicated data types", 2011). Replicas
+ * exchange whole states, each with the vector clock of its replica.
  *
  * L1: `merge` is commutative, associative and idempotent.
- * L2: States only grow: a state merged with one that came from it by changes, removals and merges is the later one.
- * L3: Whoever has seen the same changes has the same state, and the same bytes of it.
+ * L2: States only grow. Merging a state with one of its descendants yields the descendant.
+ * L3: Replicas that have seen the same changes have the same state and the same encoding.
  *
- * Every function returns its argument where nothing changes, so that a caller can compare by identity.
+ * If nothing changes, every function returns its argument, so callers can compare by identity.
  */
 
 import type { Dot, VectorClock } from '../causality/clocks.ts';
@@ -20,11 +20,11 @@ export interface Clocks {
 
 /** The write that makes a change. */
 export interface Write {
-  /** Of a replica that has seen all that its own state has. */
+  /** The write's dot. Its replica has seen everything in the state that it changes. */
   readonly dot: Dot;
-  /** Microseconds since 1970 by the hybrid clock: later than every change that the replica has seen. */
+  /** The hybrid clock time in microseconds since 1970. It's later than every change that the replica has seen. */
   readonly writtenAt: number;
-  /** What the client has seen. Removals affect nothing else. */
+  /** Tests whether the client has seen a dot. Removals affect only those dots. */
   readonly hasSeen: HasSeen;
 }
 
@@ -33,16 +33,16 @@ export type HasSeen = (dot: Dot) => boolean;
 export interface DataType<State, Change, Value> {
   readonly empty: State;
   /**
-   * Whether a removed field keeps its state, because other replicas may still be counting in it. Such a field is removed as a
-   * whole, or not at all if it has changed since.
+   * Whether a removed field keeps its state, because other replicas may still be incrementing it. Such a field is either removed
+   * entirely, or not at all if it has changed since.
    */
   readonly keepsRemoved: boolean;
   merge(a: State, b: State, clocks: Clocks): State;
   change(state: State, change: Change, write: Write): State;
-  /** Removes what the remover of the field has seen. */
+  /** Removes the entries that the remover has seen. */
   clear(state: State, hasSeen: HasSeen): State;
   valueOf(state: State): Value;
-  /** How many members the state keeps, for types that have members. */
+  /** Returns the number of members in the state, or 0 for a type without members. */
   sizeOf(state: State): number;
   encode(state: State, writer: StateWriter): void;
   /** Throws MalformedError. */

@@ -1,19 +1,19 @@
 /**
- * Entries by the dot of the write that made them (Almeida, Shoker, Baquero, "Delta state replicated data types", 2018). If a
- * replica has seen a dot and no longer holds it, the entry was removed. So removals leave nothing behind except the clock that
- * every record has.
+ * A set of entries, each identified by the dot of its write (Almeida, Shoker and Baquero, "Delta state replicated data types",
+ * 2018). If a replica has seen a dot but no longer has its entry, the entry was removed. Removals therefore need no metadata
+ * besides the record's vector clock.
  */
 
 import { compareDots, covers, type Dot } from '../causality/clocks.ts';
 import type { Clocks, HasSeen } from './data-type.ts';
 import { mergeSorted } from './merge-sorted.ts';
 
-/** Ascending by dot. */
+/** Sorted by dot. */
 export type DotStore<Entry extends Dot = Dot> = readonly Entry[];
 
 export const noDots: readonly never[] = [];
 
-/** An entry stays if both sides hold it, or if the other side has not seen it. */
+/** Keeps an entry if both sides have it, or if the other side has not seen it. */
 export function mergeDots<Entry extends Dot>(
   a: DotStore<Entry>,
   b: DotStore<Entry>,

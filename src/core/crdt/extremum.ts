@@ -1,7 +1,6 @@
 /**
- * Maximum and minimum: the largest or smallest number that anybody gave. A change also includes what its replica had seen, so one
- * entry is enough until changes race. That is why a change that races the removal of the field keeps the number from before, if
- * that is larger or smaller.
+ * Maximum and minimum registers. Each change incorporates the values that its replica has seen, so there is one entry unless
+ * changes are concurrent. As a result, a change that is concurrent with the field's removal can preserve the earlier extreme.
  */
 
 import type { Dot } from '../causality/clocks.ts';

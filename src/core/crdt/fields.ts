@@ -1,9 +1,8 @@
 /**
- * The fields of a key: a map of data types, nested by the names in their paths. The key's own value is the field with the empty path. The type
- * belongs to the name, so two clients that use one name for two types have two fields.
+ * The fields of a key form a nested map of CRDTs. The key's own value is the field with the empty path. A field is identified by
+ * its path and its type, so using one name with two types creates two fields.
  *
- * A field exists as long as a change of it has not been removed. Every change but a removal makes its field exist, so it wins over a
- * removal that had not seen it.
+ * A field exists while it has a change that hasn't been removed. A change therefore wins over a concurrent removal.
  */
 
 import { compareBytes, equalBytes } from '../bytes.ts';
@@ -19,7 +18,7 @@ import { pnCounter } from './pn-counter.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
 import { twoPhaseSet } from './two-phase-set.ts';
 
-/** By the names that they have in `kindred.v1.Change`. */
+/** The data types, named as in `kindred.v1.Change`. */
 export interface DataTypes {
   readonly count: typeof pnCounter;
   readonly countUp: typeof gCounter;
@@ -46,7 +45,7 @@ export type TypeName = keyof DataTypes;
 export type ChangeOf<Name extends TypeName> = Parameters<DataTypes[Name]['change']>[1];
 export type ValueOf<Name extends TypeName> = ReturnType<DataTypes[Name]['valueOf']>;
 
-/** On disk, where they may not change: the numbers of the fields in `kindred.v1.Change`. */
+/** The field numbers in `kindred.v1.Change`. They are stored on disk and must not change. */
 const codes: Readonly<Record<TypeName, number>> = {
   count: 2,
   countUp: 3,
@@ -59,22 +58,21 @@ const codes: Readonly<Record<TypeName, number>> = {
 };
 const nameOfCode = new Map(Object.entries(codes).map(([name, code]) => [code, name as TypeName]));
 
-/** Names from the outermost to the innermost, as UTF-8. */
+/** UTF-8 names, from the outermost to the innermost. */
 export type Path = readonly Uint8Array[];
 
 export interface Field {
   readonly path: Path;
   readonly type: TypeName;
-  /** The writes that changed the field and that no removal and no later change has seen. None: the field does not exist. */
+  /** The writes to the field that no removal or later change has seen. If it's empty, the field doesn't exist. */
   readonly dots: DotStore;
-  /** Of the type. */
   readonly state: unknown;
 }
 
-/** Ascending by path and type. */
+/** Sorted by path and type. */
 export type Fields = readonly Field[];
 
-/** What a change does to the field of its type. `remove` applies to all fields at the path and below it. */
+/** A change to one field. `remove` applies to all fields at or below the path. */
 export type Change =
   | {
       [Name in TypeName]: { readonly path: Path; readonly type: Name; readonly change: ChangeOf<Name> };
@@ -102,25 +100,25 @@ export function changeFields(fields: Fields, change: Change, write: Write): Fiel
   return mergeSorted(fields, [target], compareFields, (field, added) => {
     if (added === undefined) return field;
     const before = field ?? added;
-    // A deletion that a replica was only told of has left the rows of counters unchanged.
+    // A deletion that arrived from another replica leaves the rows of counters unchanged, so clear them now.
     const start = before.dots.length > 0 ? before.state : type.clear(before.state, () => true);
     return { ...before, dots: [write.dot], state: type.change(start, change.change, write) };
   });
 }
 
-/** Removes the fields at the path and below it, as far as the remover has seen them. */
+/** Removes the changes that the remover has seen from the fields at or below the path. */
 export function clearFields(fields: Fields, path: Path, hasSeen: HasSeen): Fields {
   return mergeSorted(fields, [], compareFields, (field) => {
     if (field === undefined || !isBelow(field.path, path)) return field;
     const type = typeOf(field);
     const dots = withoutSeen(field.dots, hasSeen);
-    // If the counter was changed since, nobody knows its value at the time of the removal.
+    // If the counter has changed since, its value at the time of the removal is unknown.
     if (dots.length > 0 && type.keepsRemoved) return field;
     return withState(field, dots, type.clear(field.state, hasSeen));
   });
 }
 
-/** Puts a field in the place of the one that has its path and type, if there is one. */
+/** Adds a field, or replaces the field that has the same path and type. */
 export function withField(fields: Fields, field: Field): Fields {
   return mergeSorted(fields, [field], compareFields, (before, after) => after ?? before);
 }
@@ -142,7 +140,7 @@ export function valuesOf(fields: Fields): readonly FieldValue[] {
     );
 }
 
-/** The number of fields and members in total, including those that are kept although they do not exist. */
+/** Returns the total number of fields and members, including removed ones that are still stored. */
 export function sizeOf(fields: Fields): number {
   return fields.reduce((size, field) => size + 1 + typeOf(field).sizeOf(field.state), 0);
 }
@@ -166,18 +164,18 @@ export function decodeFields(reader: StateReader): Fields {
     const path: Uint8Array[] = [];
     for (let left = reader.varint(); left > 0; left--) path.push(reader.bytes());
     const type = nameOfCode.get(reader.varint());
-    if (type === undefined) throw reader.malformed('an unknown data type');
+    if (type === undefined) throw reader.malformed('unknown data type');
     const dots = reader.dots((dot) => dot);
     return { path, type, dots, state: typeOf({ type }).decode(reader) };
   });
 }
 
-/** The compiler does not see that a field has the state of its type. */
+/** The cast is needed because TypeScript can't relate a field's state to its type. */
 function typeOf({ type }: { readonly type: TypeName }): DataType<unknown, unknown, unknown> {
   return dataTypes[type] as DataType<unknown, unknown, unknown>;
 }
 
-/** `undefined`: nothing is left to keep. */
+/** Returns `undefined` if nothing is left to store. */
 function withState(field: Field, dots: DotStore, state: unknown): Field | undefined {
   if (dots.length === 0 && !typeOf(field).keepsRemoved) return undefined;
   return dots === field.dots && state === field.state ? field : { ...field, dots, state };

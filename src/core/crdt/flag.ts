@@ -1,10 +1,10 @@
-/** Flag (enable-wins): on or off. Enabling wins over a disabling that had not seen it. */
+/** An enable-wins flag: enabling wins over a concurrent disabling. */
 
 import type { Clocks, DataType, HasSeen, Write } from './data-type.ts';
 import { type DotStore, mergeDots, noDots, withoutSeen } from './dot-store.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
 
-/** The state: the writes that enabled it and that no disabling has seen. */
+/** The state is the set of enabling writes that no disabling write has seen. */
 export const flag: DataType<DotStore, boolean, boolean> = {
   empty: noDots,
   keepsRemoved: false,

@@ -1,8 +1,8 @@
 /**
- * G-Counter: only counts up. Each actor adds to a row of its own, and nobody else does, so the larger number of a row is the later one.
+ * A G-Counter, which only increases. Each actor increments only its own row, so the larger value of a row is the newer one.
  *
- * A removed counter keeps its rows, because another replica may still count in them: "removed" is raised to what was counted. An
- * increment that the removal had not seen then survives as exactly that increment.
+ * A removed counter keeps its rows, because another replica may still increment them. The removal raises `removed` to `counted`, so
+ * a concurrent increment survives with exactly its own amount.
  */
 
 import { type Actor, compareActors } from '../causality/clocks.ts';
@@ -16,7 +16,7 @@ export interface Row extends Actor {
   readonly removed: bigint;
 }
 
-/** Ascending by actor. */
+/** Sorted by actor. */
 export type Rows = readonly Row[];
 
 const none: Rows = [];
@@ -72,7 +72,7 @@ export const gCounter: DataType<Rows, bigint, bigint> = {
       const { replica, epoch } = reader.actor();
       const counted = reader.natural();
       const removed = reader.natural();
-      if (counted === 0n || removed > counted) throw reader.malformed('a row that nobody counted');
+      if (counted === 0n || removed > counted) throw reader.malformed('counter row has an invalid count');
       return { replica, epoch, counted, removed };
     });
   },
@@ -82,7 +82,7 @@ export function sumOf(rows: Rows): bigint {
   return rows.reduce((sum, { counted, removed }) => sum + counted - removed, 0n);
 }
 
-/** A counter stays at its limits. The rows go on, so that all replicas agree. */
+/** Clamps the value to 64 bits. The rows keep counting, so that all replicas converge. */
 export function withinLimits(value: bigint): bigint {
   if (value > valueMax) return valueMax;
   return value < valueMin ? valueMin : value;

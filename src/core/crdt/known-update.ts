@@ -1,6 +1,6 @@
 /**
- * Updates with request ids that a record remembers, so that their retries do not count again. Each record of a busy counter has
- * 32 of them, and each write of it reads and writes all.
+ * An update whose request ID a record remembers, so that a retry isn't applied twice. A busy counter has 32 of them, and every
+ * write decodes and encodes them all.
  */
 
 import type { Actor, Dot } from '../causality/clocks.ts';
@@ -14,16 +14,15 @@ export class KnownUpdate implements Dot {
   readonly epoch: number;
   readonly counter: number;
   readonly writtenAt: number;
-  /** CRC-32 of what it asked for: a retry must ask for the same. */
+  /** The CRC-32 of the requested changes. A retry must request the same changes. */
   readonly fingerprint: number;
   /**
-   * The bytes that contain the request id, and its position. An array for each id would cost more than everything else that is
-   * done with a counter.
+   * The buffer that contains the request ID, and the ID's offset. Allocating an array per ID would dominate the cost of an update.
    */
   readonly #source: Uint8Array;
   readonly #from: number;
 
-  /** The request id: 16 bytes of `source`. */
+  /** The request ID is the 16 bytes of `source` that start at `from`. */
   constructor(
     { replica, epoch }: Actor,
     counter: number,
@@ -51,7 +50,7 @@ export class KnownUpdate implements Dot {
     return true;
   }
 
-  /** Times are close to each other, so the difference is shorter. */
+  /** Encodes the time as a difference from `changedAt`, which is shorter. */
   encode(writer: StateWriter, changedAt: number): void {
     writer.dot(this);
     writer.varint(changedAt - this.writtenAt);
@@ -64,7 +63,7 @@ export class KnownUpdate implements Dot {
     const actor = reader.actor();
     const counter = reader.counter(actor);
     const writtenAt = changedAt - reader.varint();
-    if (writtenAt < 0) throw reader.malformed('an update from before 1970');
+    if (writtenAt < 0) throw reader.malformed('update time is before 1970');
     const from = reader.skip(requestIdLength);
     return new KnownUpdate(actor, counter, writtenAt, reader.u32(), reader.source, from);
   }

@@ -1,6 +1,6 @@
 /**
- * Last-write-wins register: holds what was assigned last, by the hybrid clock. Values that race are all kept until the next assignment. If
- * only the latest were, the result of a merge would depend on its order as soon as the field is removed.
+ * A last-write-wins register, ordered by the hybrid clock. It keeps all concurrent values until the next assignment. If it kept
+ * only the latest, the result of removing the field would depend on the merge order.
  */
 
 import { compareDots, type Dot } from '../causality/clocks.ts';
@@ -10,7 +10,7 @@ import type { StateReader, StateWriter } from './state-codec.ts';
 
 export interface Assignment extends Dot {
   readonly writtenAt: number;
-  /** The value as the shell encoded it. Core does not read it. */
+  /** The encoded value, which is opaque to core. */
   readonly value: Uint8Array;
 }
 
@@ -58,7 +58,7 @@ export const lwwRegister: DataType<DotStore<Assignment>, Uint8Array, Uint8Array>
 
 const noBytes = new Uint8Array(0);
 
-/** As in last-write-wins buckets. */
+/** Uses the same order as last-write-wins buckets. */
 function compareWritten(a: Assignment, b: Assignment): number {
   return a.writtenAt - b.writtenAt || compareDots(a, b);
 }

@@ -1,8 +1,6 @@
-/** Merges lists that are sorted and name nothing twice. Most states are such lists. */
-
 /**
- * The items of both lists in their order. `join` gets what the lists have under the same name, and `undefined` where one has nothing; what
- * it returns is kept. The result is `a` itself if it has the same items.
+ * Merges two sorted lists without duplicates. `join` receives the matching items of both lists, or `undefined` where a list has
+ * none, and returns the item to keep. Returns `a` itself if the result has the same items.
  */
 export function mergeSorted<Item>(
   a: readonly Item[],
@@ -10,7 +8,7 @@ export function mergeSorted<Item>(
   compare: (x: Item, y: Item) => number,
   join: (x: Item | undefined, y: Item | undefined) => Item | undefined,
 ): readonly Item[] {
-  /** Not set as long as the result is a beginning of `a`, because most merges bring nothing new to one side. */
+  /** Stays unset while the result is a prefix of `a`, because most merges don't change one side. */
   let merged: Item[] | undefined;
   let i = 0;
   let j = 0;

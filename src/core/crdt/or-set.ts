@@ -1,6 +1,6 @@
 /**
- * OR-Set: members can be added and removed again. Adding a member wins over a removal that had not seen it, because a removal takes away
- * only the dots that it has seen.
+ * An OR-Set, whose members can be added and removed repeatedly. A removal deletes only the dots that it has seen, so an addition
+ * wins over a concurrent removal.
  */
 
 import { compareBytes, mapKeyOf } from '../bytes.ts';
@@ -16,7 +16,7 @@ export interface Member {
   readonly dots: DotStore;
 }
 
-/** Ascending by their bytes. */
+/** Sorted by bytes. */
 export type Members = readonly Member[];
 
 export interface SetChange {
@@ -30,7 +30,7 @@ export const orSet: DataType<Members, SetChange, readonly Uint8Array[]> = {
 
   merge: mergeMembers,
 
-  /** A member that is both removed and added exists afterwards. */
+  /** If one change both removes and adds a member, the member exists afterward. */
   change(members: Members, { add, remove }: SetChange, { dot, hasSeen }: Write): Members {
     const removed = new Set(remove.map(mapKeyOf));
     const rest =
@@ -65,7 +65,7 @@ export const orSet: DataType<Members, SetChange, readonly Uint8Array[]> = {
     return reader.list(compareMembers, () => {
       const bytes = reader.bytes();
       const dots = reader.dots((dot) => dot);
-      if (dots.length === 0) throw reader.malformed('a member that nobody added');
+      if (dots.length === 0) throw reader.malformed('set member has no dots');
       return { bytes, dots };
     });
   },
@@ -78,7 +78,7 @@ export function mergeMembers(a: Members, b: Members, clocks: Clocks): Members {
   });
 }
 
-/** The members with others that a write adds. A write that adds a member again has seen the earlier ones, so its dot takes their place. */
+/** Adds members. A write that adds an existing member has seen its earlier dots, so the new dot replaces them. */
 export function withMembers(members: Members, added: readonly Uint8Array[], dot: Dot): Members {
   if (added.length === 0) return members;
   const dots = [dot];

@@ -1,4 +1,4 @@
-/** PN-Counter: counts up and down. Two G-Counters, one for what was added and one for what was subtracted. */
+/** A PN-Counter, which can increase and decrease. It has one G-Counter for additions and one for subtractions. */
 
 import type { Clocks, DataType, HasSeen, Write } from './data-type.ts';
 import { gCounter, type Rows, sumOf, withinLimits } from './g-counter.ts';

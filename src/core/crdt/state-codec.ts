@@ -1,6 +1,6 @@
 /**
- * The bytes of states inside a record. Dots and actors refer to the entries of the record's clock, which covers all of them. Every list is
- * in order and every number has one form, so equal states are equal bytes. The layouts may not change.
+ * Encodes CRDT states inside a record. Dots and actors refer to entries of the record's vector clock, which covers all of them.
+ * Lists are sorted and numbers have one form, so equal states have equal bytes. The format must not change.
  */
 
 import { type ByteReader, type ByteSink, MalformedError } from '../binary.ts';
@@ -14,7 +14,7 @@ import {
   type VectorClock,
 } from '../causality/clocks.ts';
 
-/** Longer than the sum of everything that can ever be added to a counter. Protects the decoder. */
+/** The decoder's length limit. It's larger than any total that a counter can reach. */
 const naturalBytesMax = 19;
 
 export class StateWriter {
@@ -42,13 +42,13 @@ export class StateWriter {
     this.#sink.part(bytes, from, length);
   }
 
-  /** With their length before them. */
+  /** Writes length-prefixed bytes. */
   bytes(bytes: Uint8Array): void {
     this.#sink.varint(bytes.length);
     this.#sink.raw(bytes);
   }
 
-  /** A number from 0 of any size, seven bits a byte. */
+  /** Writes a nonnegative integer of any size, with seven bits per byte. */
   natural(value: bigint): void {
     if (value <= Number.MAX_SAFE_INTEGER) {
       this.#sink.varint(Number(value));
@@ -62,7 +62,7 @@ export class StateWriter {
     this.#sink.u8(Number(rest));
   }
 
-  /** Small numbers are short, whatever their sign. */
+  /** Writes a signed integer in zigzag encoding. */
   integer(value: bigint): void {
     this.natural(value < 0n ? -2n * value - 1n : 2n * value);
   }
@@ -87,7 +87,7 @@ export class StateWriter {
   }
 }
 
-/** Throws MalformedError, as all of its methods do. */
+/** All methods throw MalformedError for invalid input. */
 export class StateReader {
   readonly #reader: ByteReader;
   readonly #clock: VectorClock;
@@ -105,17 +105,16 @@ export class StateReader {
     return this.#reader.u32();
   }
 
-  /** What is read. */
   get source(): Uint8Array {
     return this.#reader.source;
   }
 
-  /** Passes so many bytes, and returns where in `source` they begin. */
+  /** Skips `length` bytes and returns their offset in `source`. */
   skip(length: number): number {
     return this.#reader.skip(length);
   }
 
-  /** A view: it aliases the record's bytes. */
+  /** Returns a view of the record's bytes, without copying them. */
   bytes(): Uint8Array {
     return this.#reader.view(this.#reader.varint());
   }
@@ -128,10 +127,10 @@ export class StateReader {
       const byte = this.#reader.u8();
       value |= BigInt(byte & 0x7f) << BigInt(7 * (length - 1));
       if (byte >= 0x80) continue;
-      if (byte === 0) throw this.malformed('integer in a longer form than needed');
+      if (byte === 0) throw this.malformed('integer is not minimally encoded');
       return value;
     }
-    throw this.malformed('integer of too many bytes');
+    throw this.malformed('integer is too long');
   }
 
   integer(): bigint {
@@ -141,18 +140,18 @@ export class StateReader {
 
   actor(): Actor {
     const known = this.#clock[this.#reader.varint()];
-    if (known === undefined) throw this.malformed('an actor that the clock does not cover');
+    if (known === undefined) throw this.malformed('actor is not covered by the vector clock');
     if (!isClosed(known)) return known;
     const epoch = this.#reader.varint();
-    if (epoch === 0 || epoch > known.epoch) throw this.malformed('an actor that the clock does not cover');
+    if (epoch === 0 || epoch > known.epoch) throw this.malformed('actor is not covered by the vector clock');
     return { replica: known.replica, epoch };
   }
 
-  /** The counter of a dot of the actor, which follows it. */
+  /** Reads the counter of a dot, which follows its actor. */
   counter(actor: Actor): number {
     const counter = this.#reader.varint();
     if (counter === 0 || counter > counterMax || counter > counterOf(this.#clock, actor))
-      throw this.malformed('a dot that the clock does not cover');
+      throw this.malformed('dot is not covered by the vector clock');
     return counter;
   }
 
@@ -161,7 +160,7 @@ export class StateReader {
     return { replica: actor.replica, epoch: actor.epoch, counter: this.counter(actor) };
   }
 
-  /** Items in strict order. */
+  /** Reads a list whose items must be strictly ascending. */
   list<Item>(compare: (a: Item, b: Item) => number, read: () => Item): readonly Item[] {
     const items: Item[] = [];
     for (let left = this.#reader.varint(); left > 0; left--) {
@@ -173,7 +172,7 @@ export class StateReader {
     return items;
   }
 
-  /** Entries of a dot store. `read` reads what follows the dot. */
+  /** Reads the entries of a dot store. `read` reads the data after each dot. */
   dots<Entry extends Dot>(read: (dot: Dot) => Entry): readonly Entry[] {
     return this.list(compareDots, () => read(this.dot()));
   }

@@ -1,4 +1,4 @@
-/** 2P-Set: a member that was removed once never comes back, not even by an addition that had not seen the removal. */
+/** A 2P-Set. A removed member never comes back, even through a concurrent addition. */
 
 import { mapKeyOf } from '../bytes.ts';
 import type { Clocks, DataType, HasSeen, Write } from './data-type.ts';
@@ -7,7 +7,7 @@ import type { StateReader, StateWriter } from './state-codec.ts';
 
 export interface TwoPhaseSet {
   readonly added: Members;
-  /** Removed for good. Only removing the whole field ends this. */
+  /** The permanently removed members. Only removing the whole field clears them. */
   readonly removed: Members;
 }
 

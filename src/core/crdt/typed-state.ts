@@ -1,9 +1,9 @@
 /**
- * What a key holds whose values merge by themselves: its fields, when they expire, and which updates are known. A record has at most one
- * such state, and replicas merge it with no more than the clocks of their records. Pure: the laws of data-type.ts hold for the whole, too, but
- * for what `hasEndedBefore` says.
+ * The state of a CRDT key: its fields, its expiry and its recent updates. A record has at most one state, and merging two states
+ * needs only their records' vector clocks. The laws in data-type.ts apply, with the exception described at `hasEndedBefore`.
  *
- * A deleted key keeps its state, because other replicas may still count in its counters. It goes with the record (core/repair/tombstone.ts).
+ * A deleted key keeps its state, because other replicas may still increment its counters. The state is garbage-collected with the
+ * record (core/repair/tombstone.ts).
  */
 
 import { type ByteReader, MalformedError } from '../binary.ts';
@@ -24,37 +24,36 @@ import { mergeSorted } from './merge-sorted.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
 
 /**
- * When a state expires. Of several the one that was set last counts. But one that came with the first change of a key counts only until a
- * replica knows an earlier one, because that change may have met a replica that had not heard of the key.
+ * The expiry of a state. The most recently set expiry wins. An expiry that came with a key's first change loses to an earlier one,
+ * because that change may have reached a replica that didn't know the key yet.
  */
 export interface StateExpiry {
   readonly isFirst: boolean;
   readonly setAt: number;
-  /** Microseconds since 1970. `undefined`: never. */
+  /** Microseconds since 1970, or `undefined` if the state never expires. */
   readonly expiresAt: number | undefined;
 }
 
 export interface TypedState {
   readonly fields: Fields;
-  /** When the latest change or removal was made, in microseconds since 1970 by the hybrid clock. */
+  /** The hybrid clock time of the latest change or removal, in microseconds since 1970. */
   readonly changedAt: number;
   readonly expiry: StateExpiry;
-  /** The latest ones, ascending by time and dot. */
+  /** The most recent updates, sorted by time and dot. */
   readonly updates: readonly KnownUpdate[];
 }
 
-/** What a client asks for in one call. All or none of it is done. */
+/** The changes of one client request, which are applied atomically. */
 export interface Update {
   readonly changes: readonly Change[];
-  /** `undefined`: never. For a state that does not live yet, unless `setsExpiry`. */
+  /** The expiry, or `undefined` for none. It applies only to a state that isn't live yet, unless `setsExpiry` is true. */
   readonly expiresAt: number | undefined;
-  /** Whether the expiry changes in any case. */
   readonly setsExpiry: boolean;
   readonly requestId: Uint8Array | undefined;
   readonly fingerprint: number;
 }
 
-/** Updates that a state remembers. */
+/** The number of updates that a state remembers. */
 export const updatesMax = 32;
 const flagLives = 1;
 const flagExpires = 2;
@@ -67,7 +66,7 @@ const emptyState: TypedState = {
   updates: [],
 };
 
-/** What both replicas hold, together. Returns one of the arguments where it is the answer already. */
+/** Merges the states of two replicas. Returns one of the arguments if it already equals the result. */
 export function mergeStates(
   a: TypedState | undefined,
   b: TypedState | undefined,
@@ -77,16 +76,15 @@ export function mergeStates(
   if (a !== undefined && b !== undefined) {
     if (hasEndedBefore(a, b)) return mergeInto(endedBefore(a, b, clocks.b), b, clocks);
     if (hasEndedBefore(b, a)) return mergeInto(a, endedBefore(b, a, clocks.a), clocks);
-    // Nearly always `b` came from `a`, and has all of it.
+    // Usually `b` descends from `a` and contains all of it.
     if (!descends(clocks.a, clocks.b) && mergeInto(b, a, { a: clocks.b, b: clocks.a }) === b) return b;
   }
   const merged = mergeInto(a ?? emptyState, b ?? emptyState, clocks);
   if (merged === a || b === undefined) return merged;
-  // The other way round, equal parts are those of `b`. Its clock covers all that it holds, as the clock of both does.
+  // Merge in the other direction so that equal parts come from `b`. Like the joined clock, its clock covers everything in it.
   return mergeInto(b, merged, { a: clocks.b, b: clocks.b });
 }
 
-/** The state after an update by a replica that holds `state`. */
 export function updateState(
   state: TypedState | undefined,
   update: Update,
@@ -97,8 +95,8 @@ export function updateState(
   const { changes, setsExpiry, expiresAt, requestId, fingerprint } = update;
   const before = state ?? emptyState;
   const lives = isLiveState(before, nowMicros);
-  // What has expired begins again. A touch without changes found the value alive a moment ago, and its client was promised that
-  // the value stays.
+  // An expired value starts over. The exception is a touch without changes: it found the value alive a moment ago, and promised its
+  // client that the value stays.
   const start = lives || changes.length === 0 ? before.fields : clearFields(before.fields, [], () => true);
   const known = requestId && new KnownUpdate(dot, dot.counter, writtenAt, fingerprint, requestId);
   return {
@@ -112,21 +110,17 @@ export function updateState(
   };
 }
 
-/**
- * The state after a deletion of the key, which removes what its writer has seen. A deletion that keeps later writes is dated before
- * them.
- */
+/** Applies a deletion, which removes what its writer has seen. A deletion that preserves later writes is dated before them. */
 export function deleteState(state: TypedState, hasSeen: HasSeen, writtenAt: number): TypedState {
   const changedAt = Math.max(state.changedAt, writtenAt);
   return { ...state, fields: clearFields(state.fields, [], hasSeen), changedAt };
 }
 
-/** Whether readers are shown anything of it. */
+/** Returns true if reads find a value. */
 export function isLiveState({ fields, expiry: { expiresAt } }: TypedState, nowMicros: number): boolean {
   return (expiresAt === undefined || expiresAt > nowMicros) && fields.some(exists);
 }
 
-/** The update with this request id, if the state remembers it. */
 export function updateOfRequest(
   state: TypedState | undefined,
   requestId: Uint8Array,
@@ -134,13 +128,13 @@ export function updateOfRequest(
   return state?.updates.find((update) => update.isOf(requestId));
 }
 
-/** Since when a state is dead, perhaps in the future, and how long it was to live. */
+/** The time at which a state is deleted or expires, which may be in the future, and its TTL. */
 export interface StateDeath {
   readonly deadSinceMicros: number;
   readonly ttlMicros: number;
 }
 
-/** `undefined`: it lives for ever. */
+/** Returns `undefined` if the state never expires. */
 export function deathOfState(state: TypedState): StateDeath | undefined {
   return deathOfHead({ ...state, lives: state.fields.some(exists) });
 }
@@ -148,7 +142,7 @@ export function deathOfState(state: TypedState): StateDeath | undefined {
 export function encodeState(state: TypedState, writer: StateWriter): void {
   const { fields, changedAt, expiry, updates } = state;
   const { isFirst, setAt, expiresAt } = expiry;
-  // First what `deathOfEncodedState` needs.
+  // The fields that `deathOfEncodedState` needs come first.
   writer.varint(
     (fields.some(exists) ? flagLives : 0) |
       (expiresAt === undefined ? 0 : flagExpires) |
@@ -167,13 +161,13 @@ export function decodeState(reader: StateReader): TypedState {
   const { lives, changedAt, expiry } = readHead(reader);
   const fields = decodeFields(reader);
   if (fields.some(exists) !== lives)
-    throw reader.malformed('a state that lives and has no field, or the reverse');
+    throw reader.malformed("state's live flag doesn't match its fields");
   const updates = reader.list(compareUpdates, () => KnownUpdate.decode(reader, changedAt));
-  if (updates.length > updatesMax) throw reader.malformed(`a state with ${updates.length} updates`);
+  if (updates.length > updatesMax) throw reader.malformed(`state has too many updates: ${updates.length}`);
   return { fields, changedAt, expiry, updates };
 }
 
-/** Like `deathOfState`, but for an encoded state, of which only the beginning is decoded. Throws MalformedError. */
+/** Like `deathOfState`, but decodes only the header of an encoded state. Throws MalformedError. */
 export function deathOfEncodedState(reader: Pick<ByteReader, 'varint'>): StateDeath | undefined {
   return deathOfHead(readHead(reader));
 }
@@ -184,7 +178,7 @@ interface Head extends Pick<TypedState, 'changedAt' | 'expiry'> {
 
 function readHead(reader: Pick<ByteReader, 'varint'>): Head {
   const flags = reader.varint();
-  if (flags > (flagLives | flagExpires | flagFirst)) throw new MalformedError(`state flags ${flags}`);
+  if (flags > (flagLives | flagExpires | flagFirst)) throw new MalformedError(`unknown state flags ${flags}`);
   const changedAt = reader.varint();
   const setAt = reader.varint();
   const expiresAt = flags & flagExpires ? reader.varint() : undefined;
@@ -199,9 +193,9 @@ function deathOfHead({ lives, changedAt, expiry: { setAt, expiresAt } }: Head): 
 }
 
 /**
- * Whether the value had ended, by its expiry or a deletion, when another replica made the key anew without having heard of it. The new value
- * must not end with the old one. Where several replicas have made the key anew, the order of merges may decide what stays of it. Replicas
- * end equal all the same.
+ * Returns true if the value had expired or been deleted when another replica, unaware of it, recreated the key. The new value must
+ * not end with the old one. If several replicas recreate the key, the merge order may decide what survives, but the replicas still
+ * converge.
  */
 function hasEndedBefore({ fields, changedAt, expiry }: TypedState, { expiry: next }: TypedState): boolean {
   if (!next.isFirst || next.setAt <= expiry.setAt || next.expiresAt === expiry.expiresAt) return false;
@@ -209,13 +203,13 @@ function hasEndedBefore({ fields, changedAt, expiry }: TypedState, { expiry: nex
   return endedAt !== undefined && endedAt <= next.setAt;
 }
 
-/** What the replica that made the key anew, and has seen `known`, would have left of the state, had it heard of it. */
+/** Returns the state that the recreating replica, whose clock is `known`, would have produced if it had known about `state`. */
 function endedBefore(state: TypedState, { expiry }: TypedState, known: VectorClock): TypedState {
   const fields = clearFields(state.fields, [], (dot) => !covers(known, dot));
   return { ...state, fields, expiry: { ...expiry, isFirst: false } };
 }
 
-/** The same as `a` where `b` adds nothing. */
+/** Returns `a` itself if `b` adds nothing. */
 function mergeInto(a: TypedState, b: TypedState, clocks: Clocks): TypedState {
   const fields = mergeFields(a.fields, b.fields, clocks);
   const changedAt = Math.max(a.changedAt, b.changedAt);
@@ -226,7 +220,7 @@ function mergeInto(a: TypedState, b: TypedState, clocks: Clocks): TypedState {
   return isSame ? a : { fields, changedAt, expiry, updates };
 }
 
-/** `a` where both are the same. */
+/** Returns `a` if the two are equal. */
 function laterExpiry(a: StateExpiry, b: StateExpiry): StateExpiry {
   if (a.isFirst !== b.isFirst) return a.isFirst ? b : a;
   if (a.setAt !== b.setAt) return a.setAt < b.setAt === a.isFirst ? a : b;
@@ -234,7 +228,7 @@ function laterExpiry(a: StateExpiry, b: StateExpiry): StateExpiry {
   return (b.expiresAt ?? never) > (a.expiresAt ?? never) ? b : a;
 }
 
-/** Nearly always later than all others: only where a client has made up a context that is far in the future do times stand still. */
+/** Adds an update. It's the latest one unless a client forged a far-future context, which freezes the timestamps. */
 function withLatest(updates: readonly KnownUpdate[], known: KnownUpdate): readonly KnownUpdate[] {
   const last = updates.at(-1);
   return last === undefined || last.writtenAt < known.writtenAt

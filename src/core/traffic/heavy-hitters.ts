@@ -1,11 +1,11 @@
 /**
- * Names that come most often, in bounded memory: Space-Saving (Metwally, Agrawal, El Abbadi, 2005). A new name takes the place of the rarest
- * one, and its count. So no count is too low, and whatever makes up more than 1/capacity of all is there.
+ * Finds the most frequent names in bounded memory with Space-Saving (Metwally, Agrawal and El Abbadi, 2005). A new name replaces
+ * the rarest one and inherits its count. Counts are never too low, and any name with a share above 1/capacity is present.
  */
 
 export interface HeavyHitter {
   readonly name: string;
-  /** At least `count - error`, and at most `count`. */
+  /** The true count is between `count - error` and `count`. */
   readonly count: number;
   readonly error: number;
 }
@@ -13,7 +13,7 @@ export interface HeavyHitter {
 export class HeavyHitters {
   readonly #capacity: number;
   readonly #counts = new Map<string, { count: number; error: number }>();
-  /** Names that had the least count when it was looked for. */
+  /** The names that had the lowest count in the last scan. */
   readonly #rarest: string[] = [];
   #least = 0;
 
@@ -31,7 +31,7 @@ export class HeavyHitters {
     this.#counts.set(name, { count: error + 1, error });
   }
 
-  /** Its count. Looks at all names only when those that were the rarest at the last look are used up. */
+  /** Evicts the rarest name and returns its count. Scans all names only after the previous scan's candidates are used up. */
   #takeRarest(): number {
     for (;;) {
       const name = this.#rarest.pop();
@@ -49,7 +49,7 @@ export class HeavyHitters {
     for (const [name, { count }] of this.#counts) if (count === this.#least) this.#rarest.push(name);
   }
 
-  /** The most frequent ones first. What may be there only because it came late is left out. */
+  /** Returns the most frequent names first. Omits names whose count is mostly inherited. */
   top(limit: number): readonly HeavyHitter[] {
     return [...this.#counts]
       .map(([name, { count, error }]) => ({ name, count, error }))

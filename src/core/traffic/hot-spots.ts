@@ -1,11 +1,9 @@
 /**
- * Which keys and clients keep a node busy. It looks at one operation in sixteen, and counts for ten seconds at a time. Shown are the last ten
- * seconds that are over.
+ * Finds the keys and clients that keep a node busy. It samples one operation in 16, and reports the last complete 10-second window.
  */
 
 import { type HeavyHitter, HeavyHitters } from './heavy-hitters.ts';
 
-/** What somebody does with a key. */
 export type KeyUse = 'read' | 'write';
 
 export interface HotName {
@@ -14,9 +12,9 @@ export interface HotName {
 }
 
 export interface HotSpotReport {
-  /** How long the span was that this is about. 0: none is complete yet. */
+  /** The length of the reported window, or 0 if none is complete yet. */
   readonly seconds: number;
-  /** All operations. */
+  /** The rate of all operations. */
   readonly perSecond: number;
   readonly reads: readonly HotName[];
   readonly writes: readonly HotName[];
@@ -38,7 +36,7 @@ class Span {
 
 const namesMax = 256;
 const spanMs = 10_000;
-/** One operation of so many is looked at, on the average. */
+/** On average, one in this many operations is sampled. */
 export const sampledOneIn = 16;
 const stepsMax = 2 * sampledOneIn - 1;
 
@@ -52,7 +50,10 @@ export class HotSpots {
     this.#present = new Span(nowMs);
   }
 
-  /** Whether to look at this operation. Steps of 1 to 31 in an order that no client follows, so that none is missed or met each time. */
+  /**
+   * Returns true if this operation should be sampled. The stride varies from 1 to 31 so that it can't align with a client's
+   * pattern.
+   */
   isNext(): boolean {
     if (--this.#left > 0) return false;
     this.#step = (this.#step * 48_271) % 2_147_483_647;
@@ -60,7 +61,7 @@ export class HotSpots {
     return true;
   }
 
-  /** After `isNext`. */
+  /** Counts an operation that `isNext` selected. */
   add(key: string, use: KeyUse, caller: string, nowMs: number): void {
     const span = this.#spanAt(nowMs);
     span.counted++;
@@ -88,7 +89,7 @@ export class HotSpots {
   #spanAt(nowMs: number): Span {
     const present = this.#present;
     if (nowMs - present.startMs < spanMs) return present;
-    // After a long silence nothing has been going on lately.
+    // After a long idle period, report an empty window.
     this.#complete = nowMs - present.startMs < 2 * spanMs ? present : new Span(present.startMs);
     this.#complete.endMs = nowMs;
     this.#present = new Span(nowMs);
