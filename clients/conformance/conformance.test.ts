@@ -50,7 +50,7 @@ describe('conformance', () => {
   test('typescript, the basics', ({ skip }) => play('typescript', bed, basics, skip));
   test('typescript, the basics, over TLS', ({ skip }) => play('typescript', secured, basics, skip));
 
-  // All cases take a client two minutes, and five times as long on a busy machine. One client plays them secured, the others in plain text.
+  // The whole suite takes one or two minutes per client, and much longer on a busy machine. One client runs it over TLS.
   const others = languages.filter((language) => language !== 'typescript');
   const slow = { tags: 'slow', timeout: 900_000 };
   test('typescript, over TLS', slow, ({ skip }) => play('typescript', secured, groups, skip));

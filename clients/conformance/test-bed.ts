@@ -62,6 +62,8 @@ const buckets = [
  */
 const settings = [
   `buckets=${JSON.stringify(buckets)}`,
+  // Membership changes and scans do work for each partition, even if it is empty.
+  'cluster.partitions=64',
   'hints.bytes_max=0',
   'anti_entropy.enabled=false',
   'reads.repair_chance=0',
