@@ -25,8 +25,7 @@ export async function huntMutations(
     }
     if (failures.length > 0) found++;
     say(`${failures.length > 0 ? 'found' : 'MISSED'} ${mutation.name}: ${mutation.bug}\n`);
-    for (const { title, problem } of failures.slice(0, 1)) say(`  ${title}: ${problem?.split('\n')[0]}\n`);
-    if (failures.length > 1) say(`  and ${failures.length - 1} more\n`);
+    for (const { title, problem } of failures) say(`  ${title}: ${problem?.split('\n')[0]}\n`);
   }
   say(`${found} of ${chosen.length} mutations make the suite fail\n`);
   return found === chosen.length;
@@ -42,7 +41,11 @@ async function hunt(
   await using bed = await TestBed.start(['--import', module.href]);
   const own = groups.filter(({ group }) => mutation.groups.includes(group));
   for (const client of clients) {
-    const result = await runClient(client, bed, { groups: own, onCase: () => undefined });
+    const result = await runClient(client, bed, {
+      groups: own,
+      onCase: () => undefined,
+      stopsAtFailure: true,
+    });
     if (!('why' in result)) return failuresOf(result);
   }
   return undefined;

@@ -14,6 +14,8 @@ export interface SuiteOptions {
   readonly groups: readonly Group[];
   /** Told of each case as it ends. */
   readonly onCase: (client: Language, result: CaseResult) => void;
+  /** Skips the cases after the first one that fails. */
+  readonly stopsAtFailure?: boolean;
 }
 
 /** The groups with only the cases whose title contains `text`, without those that have none left. */
@@ -27,7 +29,7 @@ export function groupsWith(groups: readonly Group[], text: string): readonly Gro
 export async function runClient(
   client: Language,
   bed: TestBed,
-  { groups, onCase }: SuiteOptions,
+  { groups, onCase, stopsAtFailure = false }: SuiteOptions,
 ): Promise<ClientResult | LeftOut> {
   const why = await missingFor(client);
   if (why !== undefined) return { client, why };
@@ -49,6 +51,7 @@ export async function runClient(
     const result = await oneCase(testCase, testee, bed, known);
     results.push(result);
     onCase(client, result);
+    if (stopsAtFailure && result.status === 'failed') break;
     // One that has died fails the case it died of, and no other.
     if (testee.hasEnded) ({ testee } = await startTestee(client, bed));
   }
