@@ -8,6 +8,8 @@ const names = allBrokenVersions.map(({ name }) => name);
 
 /** Versions that need more seeds than this are left to `npm run simulate:broken`. */
 const quickMax = 30;
+/** The fallback search may run 150 seeds at a low priority. `hunt` detects a seed that hangs. */
+const timeout = 900_000;
 const quick = seeds.filter(([, seed]) => seed <= quickMax);
 
 test('seeds are recorded for versions that exist, and most of them are seen soon', () => {
@@ -21,7 +23,7 @@ test('seeds are recorded for versions that exist, and most of them are seen soon
  */
 for (const [index, [version, seed]] of quick.entries()) {
   const tags = index === 0 ? [] : ['slow'];
-  test.concurrent(`${version} is seen in seed ${seed}`, { tags }, async () => {
+  test.concurrent(`${version} is seen in seed ${seed}`, { tags, timeout }, async () => {
     const { profile } = brokenVersionOf(version);
     const sighting =
       (await hunt({ version, profile, from: seed, to: seed })) ??

@@ -4,6 +4,7 @@
  */
 
 import { spawn } from 'node:child_process';
+import { getPriority, setPriority } from 'node:os';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { PlanProfile } from '../plan/seed-plan.ts';
@@ -40,6 +41,9 @@ const hangMs = 120_000;
 /** So much of what a process said on stderr is told. */
 const tailLength = 8_000;
 
+/** A hunt runs in virtual time, so it can yield the CPU to tests that depend on real time. */
+const niceness = 5;
+
 const huntProcess = fileURLToPath(new URL('./hunt-process.ts', import.meta.url));
 
 /** Starts the process and waits for its end. Rejects when it could not even begin: the patches do not fit, for one. */
@@ -49,6 +53,7 @@ export async function hunt({ version, profile, from, to }: HuntOptions): Promise
     [...seedProcessFlags, huntProcess, version ?? '', String(from), String(to), profile ?? ''],
     { env: seedProcessEnvironment, stdio: ['ignore', 'pipe', 'pipe'] },
   );
+  if (child.pid !== undefined) setPriority(child.pid, Math.max(getPriority(), niceness));
   let stderr = '';
   child.stderr.setEncoding('utf8').on('data', (text: string) => {
     stderr = (stderr + text).slice(-tailLength);
