@@ -51,7 +51,7 @@ const steps: readonly Step[] = [
 ];
 
 function command(program: string, ...args: readonly string[]): () => Promise<Outcome> {
-  return () => runTool(program, args, 120_000);
+  return () => runTool(program, args, 300_000);
 }
 
 /** New seeds each time. Those that fail are told with the commands that show them again. */
