@@ -212,3 +212,13 @@ test('pretty lines are one line with the node and the fields', () => {
   expect(lines.join('')).toMatch(/^\[\d\d:\d\d:\d\d\.\d{3}\] WARN: n1: peer is silent \{"peer":"n2"\}\n$/);
   silentLogger().fatal('nobody hears');
 });
+
+test('a reader can return its labeled values as pairs or as an object', async () => {
+  const metrics = new Metrics({ processMetrics: false });
+  metrics.hintsPending.readWith(() => new Map([['n2', 3]]));
+  metrics.cluster.gossipBytes.readWith(() => ({ sent: 1, received: 2 }));
+  const lines = (await metrics.text()).split('\n');
+  expect(lines).toContain('kindred_hints_pending{target="n2"} 3');
+  expect(lines).toContain('kindred_gossip_bytes_total{direction="sent"} 1');
+  expect(lines).toContain('kindred_gossip_bytes_total{direction="received"} 2');
+});
