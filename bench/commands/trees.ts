@@ -130,7 +130,19 @@ async function openStore(kind: EngineKind, path: string): Promise<Store> {
         { entriesMax: 1, windowMs: 1 },
       );
       const replica = new Replica(
-        { records, changes: kept ? trees : nobody, cache, identity: own, clock, requests, wallMicros },
+        {
+          closeEpochs: (record) => record,
+          hasStates: () => false,
+          isFull: () => false,
+          serving: () => 1,
+          records,
+          changes: kept ? trees : nobody,
+          cache,
+          identity: own,
+          clock,
+          requests,
+          wallMicros,
+        },
         { recordBytesMax: 8 * 2 ** 20, membersMax: 1_000 },
       );
       replicas.push(replica);

@@ -1,30 +1,43 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { Logger } from '../observe/log.ts';
 import { StoreRebuild } from './store-rebuild.ts';
 
 function refilling(isEmpty: boolean) {
   const env = new FakeEnv();
   const copied = Promise.withResolvers<boolean>();
   const seen = {
-    isAwaitingVote: false,
-    copies: [] as (() => boolean)[],
+    copies: [] as AbortSignal[],
     compared: [] as NodeId[],
     errors: [] as unknown[],
   };
+  const listeners: (() => void)[] = [];
+  const voter = { node: 'n1', store: 6, next: undefined as number | undefined };
+  const layout = {
+    self: { id: 'n1' },
+    map: { voters: [voter] },
+    buckets: new Map(),
+    placementFor: () => undefined,
+    onChange: (listener: () => void) => listeners.push(listener),
+  };
+  const log = { info: () => {}, error: ({ error }: { error: unknown }) => seen.errors.push(error) };
   const refill = new StoreRebuild(
     {
       env,
-      isAwaitingVote: () => seen.isAwaitingVote,
-      copy: (isStopped) => {
-        seen.copies.push(isStopped);
+      log: log as unknown as Logger,
+      layout: layout as unknown as ClusterLayout,
+      copyPartitions: (_, signal) => {
+        seen.copies.push(signal);
         return copied.promise;
       },
-      uncompared: () => [nodeId('n2')],
-      compareSoon: (node) => seen.compared.push(node),
-      onError: (error) => seen.errors.push(error),
+      comparing: () => ({
+        storeCatchUp: { uncompared: [nodeId('n2')] },
+        antiEntropy: { compareSoon: (node) => seen.compared.push(node) },
+      }),
     },
-    { isEmpty },
+    { replicaId: 7, isEmpty },
   );
   refill.start();
   const pass = async (ms: number): Promise<void> => {
@@ -32,8 +45,8 @@ function refilling(isEmpty: boolean) {
     await new Promise((resolve) => setImmediate(resolve));
   };
   const follow = (isAwaitingVote: boolean): void => {
-    seen.isAwaitingVote = isAwaitingVote;
-    refill.layoutChanged();
+    voter.next = isAwaitingVote ? 7 : undefined;
+    for (const listener of listeners) listener();
   };
   return { env, refill, seen, copied, pass, follow };
 }
@@ -57,7 +70,8 @@ test('an empty store holds back from the map on that names it, copies once, and 
 test('a store with records is only compared, again and again until it votes', async () => {
   const { refill, seen, pass, follow } = refilling(false);
   follow(true);
-  await pass(2_000);
+  await pass(1_000);
+  await pass(1_000);
   expect([refill.isCopying, seen.copies.length, seen.compared]).toEqual([false, 0, ['n2', 'n2']]);
 });
 
@@ -87,7 +101,7 @@ test('a stop ends the copying, and waits for it', async () => {
     hasEnded = true;
   });
   await pass(0);
-  expect([seen.copies[0]?.(), hasEnded]).toEqual([true, false]);
+  expect([seen.copies[0]?.aborted, hasEnded]).toEqual([true, false]);
   copied.resolve(false);
   await stopped;
 });

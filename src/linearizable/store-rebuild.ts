@@ -8,19 +8,28 @@
  * The copy does not have to be complete. Comparisons follow, and only they count.
  */
 
-import type { NodeId } from '../core/identity.ts';
+import type { CopyCounts, CopyRequest } from '../core/cluster-map/copy-sources.ts';
+import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
+import type { NodeId, PartitionId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
+import { sleep } from '../env/async.ts';
+import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { Logger } from '../observe/log.ts';
+import { logFailure } from '../storage/log-failure.ts';
 
 export interface StoreRebuildDependencies {
   readonly env: Pick<Env, 'timers'>;
-  /** Whether the present map names this store as the successor of a lost one. */
-  readonly isAwaitingVote: () => boolean;
-  /** Copies the linearizable keys that this node owns, or goes on with that. Resolves with whether all are there. */
-  readonly copy: (isStopped: () => boolean) => Promise<boolean>;
-  /** The nodes with which a comparison is still needed. */
-  readonly uncompared: () => readonly NodeId[];
-  readonly compareSoon: (node: NodeId) => void;
-  readonly onError: (error: unknown) => void;
+  readonly log: Logger;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'buckets' | 'placementFor' | 'onChange'>;
+  /** Returns whether all partitions are complete. A newer map ends the copy early. */
+  readonly copyPartitions: (request: CopyRequest, signal: AbortSignal) => Promise<boolean>;
+  /** A function, because anti-entropy waits for the copy and is therefore created after this service. */
+  readonly comparing: () => {
+    readonly storeCatchUp: { readonly uncompared: readonly NodeId[] };
+    readonly antiEntropy: { compareSoon(node: NodeId): void };
+  };
 }
 
 /** How often comparisons that are still needed are brought forward. */
@@ -29,64 +38,101 @@ const compareEveryMs = 1_000;
 const attemptsMax = 8;
 const retryMs = 500;
 
-export class StoreRebuild {
+export class StoreRebuild implements BackgroundService {
   readonly #deps: StoreRebuildDependencies;
+  readonly #tasks: TaskGroup;
+  readonly #replicaId: number;
+  readonly #counts: CopyCounts = { partitionsDone: 0, records: 0, bytes: 0 };
+  /** The partitions that earlier attempts have left. */
+  #missing: Set<PartitionId> | undefined;
   /** Whether the store was empty at the start, and its attempts to copy have not ended. */
   #isCopyDue: boolean;
   #copying: Promise<void> | undefined;
   #timer: Timer | undefined;
-  #state: 'made' | 'started' | 'stopped' = 'made';
 
-  constructor(dependencies: StoreRebuildDependencies, { isEmpty }: { readonly isEmpty: boolean }) {
+  constructor(
+    dependencies: StoreRebuildDependencies,
+    store: { readonly replicaId: number; readonly isEmpty: boolean },
+  ) {
     this.#deps = dependencies;
-    this.#isCopyDue = isEmpty;
+    this.#tasks = new TaskGroup(
+      dependencies.env.timers,
+      logFailure(dependencies.log, 'copying linearizable keys'),
+    );
+    this.#replicaId = store.replicaId;
+    this.#isCopyDue = store.isEmpty;
   }
 
   /** While this is true, the store must neither vote nor be compared with. */
   get isCopying(): boolean {
-    return this.#isCopyDue && this.#deps.isAwaitingVote();
+    return this.#isCopyDue && this.#isAwaitingVote;
   }
 
   start(): void {
-    if (this.#state === 'made') this.#state = 'started';
-    this.layoutChanged();
+    this.#deps.layout.onChange(() => this.#followMap());
+    this.#followMap();
   }
 
-  /** Begins or ends what the present map asks for. */
-  layoutChanged(): void {
-    const { env, isAwaitingVote } = this.#deps;
+  stop(): Promise<void> {
+    return this.#tasks.stop();
+  }
+
+  /** Whether the current map names this store as the successor of a lost one. */
+  get #isAwaitingVote(): boolean {
+    const { map, self } = this.#deps.layout;
+    return isAwaitingVote(map, self.id, this.#replicaId);
+  }
+
+  #followMap(): void {
     this.#timer?.cancel();
-    if (this.#state !== 'started' || !isAwaitingVote()) return;
-    this.#timer = env.timers.every(compareEveryMs, () => this.#compareSoon());
-    if (this.#isCopyDue) this.#copying ??= this.#copy();
+    if (!this.#isAwaitingVote) return;
+    this.#timer = this.#tasks.every(compareEveryMs, () => this.#compareSoon());
+    if (this.#isCopyDue) this.#copying ??= this.#tasks.run((signal) => this.#copy(signal));
   }
 
-  /** Resolves when the copying has ended. */
-  async stop(): Promise<void> {
-    this.#state = 'stopped';
-    this.#timer?.cancel();
-    await this.#copying;
-  }
-
-  async #copy(): Promise<void> {
-    await this.#attempts().catch(this.#deps.onError);
-    this.#isCopyDue = false;
-    this.#compareSoon();
-  }
-
-  async #attempts(): Promise<void> {
-    const { env, copy, isAwaitingVote } = this.#deps;
-    const isStopped = (): boolean => this.#state === 'stopped' || !isAwaitingVote();
-    for (let attempt = 0; attempt < attemptsMax && !isStopped(); attempt++) {
-      // The first attempt also uses a timer, so that it does not delay the adoption of the map, which clients wait for.
-      await new Promise<void>((resolve) => env.timers.after(attempt === 0 ? 0 : retryMs, resolve));
-      if (isStopped() || (await copy(isStopped))) return;
+  async #copy(signal: AbortSignal): Promise<void> {
+    try {
+      for (let attempt = 0; attempt < attemptsMax && this.#isAwaitingVote; attempt++) {
+        // The first attempt also uses a timer, so that it does not delay the adoption of the map, which clients wait for.
+        await sleep(this.#deps.env.timers, attempt === 0 ? 0 : retryMs, signal);
+        if (signal.aborted || !this.#isAwaitingVote || (await this.#copyMissing(signal))) return;
+      }
+    } finally {
+      this.#isCopyDue = false;
+      this.#compareSoon();
     }
   }
 
+  /** Returns whether all linearizable keys that this node owns are copied. */
+  async #copyMissing(signal: AbortSignal): Promise<boolean> {
+    const { log, layout, copyPartitions } = this.#deps;
+    const self = layout.self.id;
+    const buckets = [...layout.buckets.values()].filter(
+      ({ conflictPolicy }) => conflictPolicy === 'linearizable',
+    );
+    const classes = new Set(buckets.map(({ replication }) => stableOwnerClass(replication)));
+    const placements = [...classes].map(layout.placementFor);
+    const ownersOf = (partition: PartitionId): readonly (readonly NodeId[])[] =>
+      placements
+        .filter((placement) => placement.isReplica(partition, self))
+        .map((placement) => placement.homes(partition).filter((node) => !isAwaitingVote(layout.map, node)))
+        .filter((owners) => owners.length > 0);
+    const wanted = this.#missing ?? placements.flatMap((placement) => placement.ownedPartitions(self));
+    const missing = new Set([...wanted].filter((partition) => ownersOf(partition).length > 0));
+    this.#missing = missing;
+    log.info(
+      { partitions: missing.size },
+      'this store replaces a lost one, and copies its linearizable keys',
+    );
+    const counts = this.#counts;
+    const isDone = await copyPartitions({ missing, counts, ownersOf, isUrgent: true }, signal);
+    log.info({ ...counts, partitionsLeft: missing.size }, `copied ${counts.records} linearizable keys`);
+    return isDone;
+  }
+
   #compareSoon(): void {
-    const { uncompared, compareSoon, isAwaitingVote } = this.#deps;
-    if (this.#isCopyDue || !isAwaitingVote()) return;
-    for (const node of uncompared()) compareSoon(node);
+    if (this.#isCopyDue || !this.#isAwaitingVote) return;
+    const { storeCatchUp, antiEntropy } = this.#deps.comparing();
+    for (const node of storeCatchUp.uncompared) antiEntropy.compareSoon(node);
   }
 }

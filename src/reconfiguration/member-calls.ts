@@ -1,92 +1,81 @@
-/** Calls between nodes about the cluster map. A call to this node itself does not use the network. */
+/** Requests between members about the cluster map and about the progress of a change. */
 
+import type { ChangeReports } from '../core/cluster-map/change-steps.ts';
+import { type ClusterMap, membersOf } from '../core/cluster-map/cluster-map.ts';
+import type { MemberAddress } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { ChangeProgress, MapVote, ToldMap, VoteOnMap } from '../gen/kindred/peer/v1/peer.ts';
-import type { CallBody, CallOutcome, ReplyBody } from '../peer-link/peer-calls.ts';
+import type { Clock } from '../env/env.ts';
+import type { FrameStream } from '../env/network.ts';
+import type { ChangeProgress } from '../gen/kindred/peer/v1/peer.ts';
+import type { CallOf } from '../peer-link/peer-calls.ts';
+import type { PeerLink } from '../peer-link/peer-link.ts';
+import { type RequestOutcome, request, typedOutcome } from '../peer-link/peer-request.ts';
 import type { PeerCallHandler, PeerCallHandlers } from '../peer-link/served-calls.ts';
 
-type MapCall = Extract<CallBody, { readonly $case: 'tellMap' | 'voteOnMap' | 'readChange' }>;
-
-/** What a member answered, or why it did not: the end of a sentence that begins with its name. */
-export type Response<Reply> =
-  | { readonly kind: 'answer'; readonly value: Reply }
-  | { readonly kind: 'none'; readonly problem: string };
-
-export interface MemberCallsDependencies {
-  readonly self: NodeId;
-  /** Sends a call to another member. */
-  readonly send: (
-    node: NodeId,
-    call: CallBody,
-    timeoutMs: number,
-    callback: (outcome: CallOutcome) => void,
-  ) => void;
-  /** What this node answers itself. */
-  readonly handlers: Required<Pick<PeerCallHandlers, MapCall['$case']>>;
-  readonly monotonicMs: () => number;
+/** The connections to the other members. `Peers` implements it. */
+export interface MemberLinks {
+  link(node: NodeId): Pick<PeerLink, 'call' | 'connected' | 'peer'>;
+  joiningStream(node: NodeId, address?: MemberAddress): FrameStream;
+  /** This node itself is always up. */
+  isUp(node: NodeId): boolean;
 }
+
+type MapCall = 'tellMap' | 'voteOnMap' | 'readChange';
+
+export type MapCallHandlers = Required<Pick<PeerCallHandlers, MapCall>>;
+
+/** Sends a request to a member, which may be this node. Rejects only if this node's own disk fails. */
+export type AskMember = <Name extends MapCall>(
+  node: NodeId,
+  name: Name,
+  value: CallOf<Name>,
+) => Promise<RequestOutcome<Name>>;
 
 /** Long enough for a vote on a slow disk. */
-const timeoutMs = 3_000;
+export const memberTimeoutMs = 3_000;
 
-export class MemberCalls {
-  readonly #deps: MemberCallsDependencies;
-
-  constructor(dependencies: MemberCallsDependencies) {
-    this.#deps = dependencies;
-  }
-
-  /** `map`: the text of the map. Empty: only ask. */
-  async tellMap(node: NodeId, map: string): Promise<Response<ToldMap>> {
-    const reply = await this.#ask(node, { $case: 'tellMap', value: { map } });
-    return reply.kind === 'answer' && reply.value.$case === 'toldMap'
-      ? { kind: 'answer', value: reply.value.value }
-      : noneOf(reply);
-  }
-
-  async voteOnMap(node: NodeId, value: VoteOnMap): Promise<Response<MapVote>> {
-    const reply = await this.#ask(node, { $case: 'voteOnMap', value });
-    return reply.kind === 'answer' && reply.value.$case === 'mapVote'
-      ? { kind: 'answer', value: reply.value.value }
-      : noneOf(reply);
-  }
-
-  async readChange(node: NodeId): Promise<Response<ChangeProgress>> {
-    const reply = await this.#ask(node, { $case: 'readChange', value: {} });
-    return reply.kind === 'answer' && reply.value.$case === 'changeProgress'
-      ? { kind: 'answer', value: reply.value.value }
-      : noneOf(reply);
-  }
-
-  async #ask(node: NodeId, call: MapCall): Promise<Response<ReplyBody>> {
-    if (node === this.#deps.self) return { kind: 'answer', value: await this.#askSelf(call) };
-    const outcome = await new Promise<CallOutcome>((resolve) =>
-      this.#deps.send(node, call, timeoutMs, resolve),
-    );
-    switch (outcome.kind) {
-      case 'reply':
-        return { kind: 'answer', value: outcome.reply };
-      case 'timed-out':
-        return { kind: 'none', problem: `did not answer within ${timeoutMs / 1_000} s` };
-      case 'not-sent':
-      case 'lost':
-        return { kind: 'none', problem: 'cannot be reached' };
-    }
-  }
-
-  /** Rejects if this node's own disk fails. */
-  async #askSelf(call: MapCall): Promise<ReplyBody> {
-    const { self, monotonicMs, handlers } = this.#deps;
-    const handler = handlers[call.$case] as PeerCallHandler<MapCall['value']>;
-    return handler(call.value, { node: self, deadlineMs: monotonicMs() + timeoutMs, placedBy: 0 });
-  }
+/** Requests to `self` go directly to `handlers` instead of over the network. */
+export function memberRequests(
+  { clock, peers }: { readonly clock: Clock; readonly peers: MemberLinks },
+  self: NodeId,
+  handlers: MapCallHandlers,
+): AskMember {
+  return async (node, name, value) => {
+    if (node !== self) return await request(peers.link(node), name, value, { timeoutMs: memberTimeoutMs });
+    const handler = handlers[name] as PeerCallHandler<typeof value>;
+    const caller = { node, deadlineMs: clock.monotonicMs() + memberTimeoutMs, placedBy: 0 };
+    return typedOutcome(name, { kind: 'reply', reply: await handler(value, caller) });
+  };
 }
 
-function noneOf(reply: Response<ReplyBody>): Response<never> {
-  if (reply.kind === 'none') return reply;
-  const { value } = reply;
-  return {
-    kind: 'none',
-    problem: value.$case === 'error' ? `refused: ${value.value.message}` : 'answered something else',
+/** Collects the members' progress in a change, and tracks how long each of them has been silent. */
+export class MemberReports {
+  readonly #ask: AskMember;
+  readonly #clock: Clock;
+  readonly #silentSinceMs = new Map<NodeId, number>();
+
+  constructor(ask: AskMember, clock: Clock) {
+    this.#ask = ask;
+    this.#clock = clock;
+  }
+
+  /** Asks each member of the map once. */
+  async ask(map: ClusterMap): Promise<ReadonlyMap<NodeId, ChangeProgress>> {
+    const reports = new Map<NodeId, ChangeProgress>();
+    const askOne = async ({ id }: { readonly id: NodeId }): Promise<void> => {
+      const askedMs = this.#clock.monotonicMs();
+      const outcome = await this.#ask(id, 'readChange', {});
+      if (outcome.kind === 'reply') {
+        reports.set(id, outcome.value);
+        this.#silentSinceMs.delete(id);
+      } else if (!this.#silentSinceMs.has(id)) this.#silentSinceMs.set(id, askedMs);
+    };
+    await Promise.all(membersOf(map).map(askOne));
+    return reports;
+  }
+
+  readonly awayMs: ChangeReports['awayMs'] = (node) => {
+    const sinceMs = this.#silentSinceMs.get(node);
+    return sinceMs === undefined ? 0 : this.#clock.monotonicMs() - sinceMs;
   };
 }

@@ -1,89 +1,98 @@
-/** Connects all parts of this folder: what a node needs to follow the cluster map, to vote on it and to carry changes out. */
+/** Connects the parts that a node needs to follow the cluster map, to vote on it and to advance changes. */
 
-import type { MapMember } from '../core/cluster-map/cluster-map.ts';
+import type { ClusterMap } from '../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../core/identity.ts';
+import { yieldToEventLoop } from '../env/async.ts';
+import type { BackgroundService } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
-import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
+import type { Logger } from '../observe/log.ts';
+import { logFailure } from '../storage/log-failure.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { Administration } from './admin/administration.ts';
-import { ClusterAdministration } from './admin/cluster-administration.ts';
-import { ChangeObserver } from './admin/observed-change.ts';
-import { type PlanBoard, PlannedChanges } from './admin/planned-changes.ts';
-import { AddressRecorder } from './cluster-map/address-recorder.ts';
-import { MapKeeper, type MapKeeperDependencies } from './cluster-map/map-keeper.ts';
+import { type AdministrationDependencies, ClusterAdministration } from './admin/cluster-administration.ts';
+import { type PlanGossip, PlannedChanges } from './admin/planned-changes.ts';
+import { MapFetcher } from './cluster-map/map-fetcher.ts';
+import { MapKeeper } from './cluster-map/map-keeper.ts';
 import { NextMap } from './cluster-map/next-map.ts';
-import { MemberCalls, type MemberCallsDependencies } from './member-calls.ts';
-import { MemberReports } from './member-reports.ts';
+import { type MapCallHandlers, type MemberLinks, memberRequests } from './member-calls.ts';
 import { ChangeDriver } from './rebalance/change-driver.ts';
+import type { ChangePart } from './rebalance/change-part.ts';
 
 export interface ReconfigurationDependencies
-  extends Pick<MapKeeperDependencies, 'prepare' | 'dropDeleted' | 'onFormatRaised'> {
+  extends Pick<AdministrationDependencies, 'promises' | 'waitingNodes' | 'lastStoreOf'> {
   readonly env: Pick<Env, 'clock' | 'timers' | 'random'>;
+  readonly log: Logger;
   readonly layout: ClusterLayout;
   readonly identity: IdentityStore;
-  /** Sends a call to another member, which may have left already. */
-  readonly send: MemberCallsDependencies['send'];
-  /** Says how far this node is in a change. */
-  readonly readChange: NonNullable<PeerCallHandlers['readChange']>;
-  /** The greeting of another member's present process. `undefined`: it is not up. */
-  readonly handshakeOf: (node: NodeId) => Hello | undefined;
-  /** Whether a member answers now, on a new connection if there is none. */
-  readonly responses: (node: NodeId) => Promise<boolean>;
-  /** The replica id of the last store that is known of a member, also while the member is down. */
-  readonly lastStoreOf: (node: NodeId) => number | undefined;
-  /** Nodes that wait to be added, as they describe themselves. */
-  readonly waiting: () => readonly MapMember[];
-  /** The highest ballot that this node has promised for linearizable keys. */
-  readonly highestRound: () => number;
-  readonly plans: PlanBoard;
-  /** This node's disk has failed, or there is a bug. */
-  readonly onError: (error: unknown) => void;
+  /** `recheck` makes the handshakes announce a new storage format. */
+  readonly peers: MemberLinks & { recheck(): void };
+  readonly gossip: PlanGossip;
+  readonly changePart: Pick<ChangePart, 'progress' | 'dropObsolete'>;
 }
 
-export class Reconfiguration {
+export class Reconfiguration implements BackgroundService {
   readonly keeper: MapKeeper;
+  readonly fetcher: MapFetcher;
   readonly administration: Administration;
-  /** Answers peers. */
-  readonly calls: Required<Pick<PeerCallHandlers, 'tellMap' | 'voteOnMap' | 'readChange'>>;
+  /** Serves the requests of peers. */
+  readonly calls: MapCallHandlers;
   readonly #driver: ChangeDriver;
 
   constructor(dependencies: ReconfigurationDependencies) {
-    const { env, layout, identity, handshakeOf, readChange } = dependencies;
-    const monotonicMs = (): number => env.clock.monotonicMs();
+    const { env, log, layout, identity, peers, gossip, changePart } = dependencies;
     const self = layout.self.id;
-    const store = identity.replicaId;
-    this.keeper = new MapKeeper(dependencies);
-    this.calls = { ...this.keeper.calls(), readChange };
-    const calls = new MemberCalls({ self, send: dependencies.send, handlers: this.calls, monotonicMs });
-    const next = new NextMap({ env, layout, calls, keeper: this.keeper, store, handshakeOf });
-    this.administration = new ClusterAdministration({
-      ...dependencies,
-      wallMicros: () => env.clock.wallMicros(),
-      next,
-      reports: new MemberReports(calls, monotonicMs),
-      observer: new ChangeObserver(layout, monotonicMs),
-      plans: new PlannedChanges(layout.hash64, dependencies.plans),
+    const handshakeOf = (node: NodeId): Hello | undefined =>
+      peers.isUp(node) ? peers.link(node).peer : undefined;
+    const storeOf = (node: NodeId): number | undefined =>
+      node === self ? identity.replicaId : handshakeOf(node)?.replicaId;
+    const shared = { ...dependencies, handshakeOf, storeOf, onError: logFailure(log, 'a membership change') };
+    const keeper = new MapKeeper({
+      ...shared,
+      prepare: (map) => layout.prepare(map, () => yieldToEventLoop(env.timers)),
+      dropObsolete: (map) => changePart.dropObsolete(map),
+      onFormatRaised: () => peers.recheck(),
     });
-    this.#driver = new ChangeDriver({
-      env,
-      layout,
-      next,
-      reports: new MemberReports(calls, monotonicMs),
-      addresses: new AddressRecorder({ monotonicMs, layout, next, handshakeOf }),
-      store,
-      isUp: (node) => node === self || handshakeOf(node) !== undefined,
-      onError: dependencies.onError,
-    });
+    this.keeper = keeper;
+    this.fetcher = new MapFetcher({ ...shared, keeper });
+    this.calls = {
+      ...keeper.calls(),
+      readChange: () => ({ $case: 'changeProgress', value: changePart.progress }),
+    };
+    const ask = memberRequests({ clock: env.clock, peers }, self, this.calls);
+    const next = new NextMap({ ...shared, ask, keeper });
+    const plans = new PlannedChanges(layout, gossip);
+    this.administration = new ClusterAdministration({ ...shared, ask, next, plans, fetcher: this.fetcher });
+    this.#driver = new ChangeDriver({ ...shared, ask, next });
+    layout.onChange((map, before) => logMap(log, map, before));
   }
 
-  /** From now on this node moves changes on, if it is a decider. */
+  /** Starts to advance changes whenever this node is a voter. */
   start(): void {
     this.#driver.start();
   }
 
-  close(): void {
-    this.#driver.close();
+  stop(): void {
+    this.#driver.stop();
   }
+
+  close(): void {
+    this.stop();
+  }
+}
+
+const stepTexts = {
+  copy: 'next owners copy their partitions; until they have them the present ones decide alone',
+  both: 'present and next owners decide together',
+  tidy: 'the new owners decide; former ones hand over what they still hold',
+} as const;
+
+function logMap(log: Logger, { number, change, present }: ClusterMap, before: ClusterMap): void {
+  const members = present.members.map(({ id }) => id);
+  const text = change === undefined ? 'no change is under way' : stepTexts[change.step];
+  log.info(
+    { map: number, before: before.number, step: change?.step, members },
+    `cluster map ${number}: ${text}`,
+  );
 }

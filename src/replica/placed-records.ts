@@ -18,18 +18,18 @@ import type { KnownWrite, MergedRecord, MergeOptions, PlacedKey, Replica } from 
 
 export interface PlacedRecordsDependencies {
   readonly replica: Replica;
-  /** The records of linearizable buckets. Absent: there are none. */
-  readonly agreed?: Pick<LinearizableRecords, 'take'>;
+  /** The records of linearizable buckets. */
+  readonly agreed: Pick<LinearizableRecords, 'take'>;
   readonly buckets: ReadonlyMap<string, Bucket>;
   readonly hash64: Hash64;
   readonly partitions: number;
   /** Whether reads must answer a stored record as absent, because it is a tombstone that this replica may forget at any time. */
-  readonly isCollectable?: (place: PlacedKey, record: Uint8Array) => boolean;
+  readonly isCollectable: (place: PlacedKey, record: Uint8Array) => boolean;
   /**
    * Whether a hint may be older than a deletion that was collected here. `receiverMark`: the newest mark of this node's store
    * that was known when the hint was kept.
    */
-  readonly isHintOutdated?: (place: PlacedKey, record: Uint8Array, receiverMark: number) => boolean;
+  readonly isHintOutdated: (place: PlacedKey, record: Uint8Array, receiverMark: number) => boolean;
 }
 
 export class PlacedRecords {
@@ -61,7 +61,7 @@ export class PlacedRecords {
     const place = this.place(recordKey);
     const read = this.#deps.replica.read(place);
     if (read.kind !== 'found' || !read.isPerishable) return read;
-    return this.#deps.isCollectable?.(place, read.record) === true ? { kind: 'absent' } : read;
+    return this.#deps.isCollectable(place, read.record) ? { kind: 'absent' } : read;
   }
 
   /** What is on the disk, even if reads answer it as absent. Throws like `read`. */
@@ -71,7 +71,7 @@ export class PlacedRecords {
 
   /** Whether a hint has to be refused. Throws MalformedError like `place`, and for bytes that are not a record. */
   isHintOutdated(recordKey: Uint8Array, record: Uint8Array, receiverMark: number): boolean {
-    return this.#deps.isHintOutdated?.(this.place(recordKey), record, receiverMark) ?? false;
+    return this.#deps.isHintOutdated(this.place(recordKey), record, receiverMark);
   }
 
   async merge(recordKey: Uint8Array, record: Uint8Array, options: MergeOptions): Promise<MergedRecord> {
@@ -103,12 +103,8 @@ export class PlacedRecords {
   }
 
   #take({ recordKey, partition, bucket }: PlacedKey, record: Uint8Array): Queued<MergedRecord> {
-    const { agreed } = this.#deps;
-    if (agreed === undefined) throw new MalformedError('there are no linearizable keys here');
-    const { outcome, stored } = agreed.take(
-      { recordKey, partition, replication: bucket.replication },
-      record,
-    );
+    const place = { recordKey, partition, replication: bucket.replication };
+    const { outcome, stored } = this.#deps.agreed.take(place, record);
     // As with a damaged record, the sender has to ask others: in this case the leader.
     if (outcome === 'refused') return { outcome: { kind: 'damaged' }, stored };
     return { outcome: { kind: 'merged', changed: outcome === 'stored', synced: true }, stored };

@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { brokenDisk, ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
+import { replicaDefaults } from '../../test/support/services/replica-defaults.ts';
 import { descends, HybridClock } from '../core/causality/clocks.ts';
 import type { UpdateIntent } from '../core/causality/coordinated-update.ts';
 import type { Causality, WriteIntent } from '../core/causality/coordinated-write.ts';
@@ -67,6 +68,7 @@ async function openReplica(
   );
   const replica = new Replica(
     {
+      ...replicaDefaults,
       records: new RecordStore(shared),
       changes: { changed: () => undefined, isWalked: () => false },
       cache: new RecordCache(cacheBytes),

@@ -47,14 +47,14 @@ export interface ReplicaDependencies {
   readonly clock: HybridClock;
   readonly requests: RequestMemory;
   /** Returns the record with the shortest clock that says the same: see repair/epoch-closing.ts. */
-  readonly closeEpochs?: (record: VersionedRecord) => VersionedRecord;
+  readonly closeEpochs: (record: VersionedRecord) => VersionedRecord;
   readonly wallMicros: () => number;
-  /** Whether keys of this cluster may hold values that merge by themselves. Default: no. */
-  readonly hasStates?: () => boolean;
-  /** Whether a bucket holds as much as its quota allows. Default: no. */
-  readonly isFull?: (bucket: string) => boolean;
-  /** The number of the cluster map by which calls are served now. Without it, the layout never changes. */
-  readonly serving?: () => number;
+  /** Whether keys of this cluster may hold values that merge by themselves. */
+  readonly hasStates: () => boolean;
+  /** Whether a bucket holds as much as its quota allows. */
+  readonly isFull: (bucket: string) => boolean;
+  /** The number of the cluster map by which calls are served now. */
+  readonly serving: () => number;
 }
 
 export interface ReplicaOptions {
@@ -117,11 +117,6 @@ export class Replica {
   /** Records that are held and changes on their way to the disk, for classes that keep records of another kind. */
   get pending(): PendingRecords {
     return this.#pending;
-  }
-
-  /** Keys with a write on its way to the disk. */
-  get keysPending(): number {
-    return this.#pending.size;
   }
 
   /** Whether a change of the record is on its way to the disk. */
@@ -251,7 +246,7 @@ export class Replica {
   async closeEpochs(key: PlacedKey): Promise<void> {
     const current = this.#pending.current(key.partition, key.recordKey);
     if (current.kind !== 'found') return;
-    const record = this.#deps.closeEpochs?.(current.record) ?? current.record;
+    const record = this.#deps.closeEpochs(current.record);
     if (record === current.record) return;
     const how = { sync: false, lasting: false };
     await this.#pending.write(key, current, encodeRecord(record, crc32), how);
@@ -310,7 +305,7 @@ export class Replica {
     const { identity, serving } = this.#deps;
     const { placedBy } = options;
     while (identity.epochsLeft <= 0) await identity.ensureEpochs();
-    if (placedBy !== undefined && serving !== undefined && placedBy !== serving())
+    if (placedBy !== undefined && placedBy !== serving())
       throw new WrongLayoutError('the cluster map changed while the record waited for its turn');
     return this.#merge(key, bytes, incoming, { ...options, isNew: false });
   }
@@ -330,7 +325,7 @@ export class Replica {
     // Records that are copied in bulk must not drive out the requests that clients send now.
     if (!options.isNew || !requests.isFull) requests.learn(key.recordKey, incoming, held?.record.clock);
     const merged =
-      held !== undefined && sameBytes(held.bytes, bytes)
+      held !== undefined && Buffer.compare(held.bytes, bytes) === 0
         ? held.record
         : receiveRecord(held?.record, incoming, key.bucket.conflictPolicy, identity, {
             memory: requests,
@@ -398,14 +393,14 @@ export class Replica {
       needsClosed: !hasAsked,
       hasQuorum,
       attempt,
-      hasStates: this.#deps.hasStates?.() ?? false,
+      hasStates: this.#deps.hasStates(),
       membersMax: this.#options.membersMax,
       tick: (after) => this.#deps.clock.tick(after),
     });
   }
 
   #closed(decision: WriteDecision): WriteDecision {
-    if (decision.kind !== 'write' || this.#deps.closeEpochs === undefined) return decision;
+    if (decision.kind !== 'write') return decision;
     const record = this.#deps.closeEpochs(decision.record);
     return record === decision.record ? decision : { ...decision, record };
   }
@@ -429,7 +424,7 @@ export class Replica {
     decision: WriteDecision,
     before: VersionedRecord | undefined,
   ): 'bucket-full' | undefined {
-    if (decision.kind !== 'write' || this.#deps.isFull?.(bucket.name) !== true) return undefined;
+    if (decision.kind !== 'write' || !this.#deps.isFull(bucket.name)) return undefined;
     return growsLiveData(before, decision.record, this.#deps.wallMicros()) ? 'bucket-full' : undefined;
   }
 }
@@ -448,8 +443,4 @@ function withOneEpoch(identity: OwnReplica): OwnReplica {
       return taken;
     },
   };
-}
-
-function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && Buffer.compare(a, b) === 0;
 }

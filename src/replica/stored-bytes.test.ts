@@ -1,9 +1,12 @@
 import { expect, test } from 'vitest';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { type PartitionId, partitionId } from '../core/identity.ts';
-import { recordKeyOf } from '../core/layout/record-key.ts';
+import { bucketNameOf, recordKeyOf } from '../core/layout/record-key.ts';
 import { absentSince } from '../core/linearizable/linearizable-record.ts';
 import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../env/crc32.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { Logger } from '../observe/log.ts';
 import type { StoredRead } from '../storage/stores/record-store.ts';
 import { StoredBytes } from './stored-bytes.ts';
 
@@ -23,13 +26,11 @@ class World {
   nowMicros = 0;
   readonly errors: unknown[] = [];
   readonly counted = new StoredBytes({
-    records: { entries: (partition, after) => this.#entries(partition, after) },
-    quotas: () => this.quotas,
-    heldPartitions: () => this.held.map(partitionId),
-    partitions: 4,
+    env: { clock: { monotonicMs: () => 0, wallMicros: () => this.nowMicros }, timers: new FakeEnv().timers },
+    log: { error: (fields: unknown) => this.errors.push(fields) } as unknown as Logger,
+    layout: this.#layout(),
+    records: { bucketEntries: (partition, bucket) => this.#entries(partition, bucket) },
     throttle: { take: async () => this.onSlice() },
-    wallMicros: () => this.nowMicros,
-    onError: (error) => this.errors.push(error),
   });
 
   write({ recordKey, partition }: Place, length: number): void {
@@ -50,13 +51,23 @@ class World {
     return this.counted.view().find(({ bucket }) => bucket === 'carts')?.bytes;
   }
 
-  async *#entries(
-    partition: PartitionId,
-    after: Uint8Array,
-  ): AsyncIterable<readonly [Uint8Array, StoredRead]> {
+  #layout(): ClusterLayout {
+    const bucketQuotas = () => this.quotas.map(([bucket, storedBytes]) => ({ bucket, storedBytes }));
+    return {
+      self: { id: 'n1' },
+      partitions: 4,
+      get map() {
+        return { access: { bucketQuotas: bucketQuotas() } };
+      },
+      ownerClassOf: () => 3,
+      heldPartitions: () => this.held,
+    } as unknown as ClusterLayout;
+  }
+
+  async *#entries(partition: PartitionId, bucket: string): AsyncIterable<readonly [Uint8Array, StoredRead]> {
     const snapshot = [...(this.records.get(partition) ?? [])];
     for (const [key, record] of snapshot)
-      if (Buffer.compare(key, after) > 0) yield [key, { kind: 'found', record }];
+      if (bucketNameOf(key) === bucket) yield [key, { kind: 'found', record }];
   }
 }
 

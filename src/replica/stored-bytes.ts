@@ -12,28 +12,21 @@
 import type { PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import type { StoredRead } from '../storage/stores/record-store.ts';
+import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
+import type { Clock, Env } from '../env/env.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { Logger } from '../observe/log.ts';
+import { logFailure } from '../storage/log-failure.ts';
+import type { RecordStore } from '../storage/stores/record-store.ts';
 import { ExpiringBytes } from './expiring-bytes.ts';
 import type { RecordPlace } from './record-cache.ts';
 
 export interface StoredBytesDependencies {
-  readonly records: {
-    /** See `RecordStore.entries`. */
-    entries(
-      partition: PartitionId,
-      after: Uint8Array,
-    ): AsyncIterable<readonly [recordKey: Uint8Array, read: StoredRead]>;
-  };
-  /** The maximum size of each bucket that has a quota for bytes. */
-  readonly quotas: () => Iterable<readonly [bucket: string, bytesMax: number]>;
-  /** The partitions of the bucket of which this node has a copy. */
-  readonly heldPartitions: (bucket: string) => readonly PartitionId[];
-  /** Q, the number of partitions. */
-  readonly partitions: number;
+  readonly env: Pick<Env, 'clock' | 'timers'>;
+  readonly log: Logger;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'partitions' | 'ownerClassOf' | 'heldPartitions'>;
+  readonly records: Pick<RecordStore, 'bucketEntries'>;
   readonly throttle: Throttle;
-  readonly wallMicros: () => number;
-  /** Called if the records cannot be read. */
-  readonly onError: (error: unknown) => void;
 }
 
 export interface BucketFill {
@@ -44,16 +37,19 @@ export interface BucketFill {
 
 const keysPerSlice = 256;
 
-export class StoredBytes {
+export class StoredBytes implements BackgroundService {
   readonly #deps: StoredBytesDependencies;
   readonly #buckets = new Map<string, CountedBucket>();
-  #counting: Promise<void> | undefined;
+  readonly #tasks: TaskGroup;
   #isCounting = false;
   #isStarted = false;
-  #isStopped = false;
 
   constructor(dependencies: StoredBytesDependencies) {
     this.#deps = dependencies;
+    this.#tasks = new TaskGroup(
+      dependencies.env.timers,
+      logFailure(dependencies.log, 'counting stored bytes'),
+    );
   }
 
   /** Starts reading. */
@@ -62,31 +58,28 @@ export class StoredBytes {
     this.layoutChanged();
   }
 
-  /** Resolves when reading has stopped. */
-  async stop(): Promise<void> {
-    this.#isStopped = true;
-    await this.#counting;
+  stop(): Promise<void> {
+    return this.#tasks.stop();
   }
 
   /** Follows a new cluster map, which may have other quotas and give this node other partitions. */
   layoutChanged(): void {
-    const quotas = new Map(this.#deps.quotas());
+    const { env, layout } = this.#deps;
+    const quotas = new Map<string, number>();
+    for (const { bucket, storedBytes } of layout.map.access?.bucketQuotas ?? [])
+      if (storedBytes !== undefined) quotas.set(bucket, storedBytes);
     for (const name of this.#buckets.keys()) if (!quotas.has(name)) this.#buckets.delete(name);
     for (const [name, bytesMax] of quotas) {
-      const held = this.#deps.heldPartitions(name);
+      const ownerClass = layout.ownerClassOf(name);
+      const held = ownerClass === undefined ? [] : layout.heldPartitions(ownerClass, layout.self.id);
       const known = this.#buckets.get(name);
       // The sum doesn't know which partition its bytes came from, so it starts over when the node gives up a partition.
-      const bucket = known?.isWithin(held) ? known : new CountedBucket(this.#deps.wallMicros);
+      const bucket = known?.isWithin(held) ? known : new CountedBucket(env.clock);
       this.#buckets.set(name, bucket);
       bucket.bytesMax = bytesMax;
       bucket.hold(held);
     }
-    if (!this.#isStarted || this.#isStopped || this.#isCounting) return;
-    this.#isCounting = true;
-    this.#counting = this.#count().catch((error: unknown) => {
-      this.#isCounting = false;
-      this.#deps.onError(error);
-    });
+    if (this.#isStarted && !this.#isCounting) void this.#tasks.run((signal) => this.#count(signal));
   }
 
   /** Follows a change of a record: see `RecordChanges`. */
@@ -105,25 +98,24 @@ export class StoredBytes {
   /** Whether the bucket holds as much as its quota allows. */
   isFull(name: string): boolean {
     const bucket = this.#buckets.get(name);
-    return bucket !== undefined && bucket.bytesOf(this.#deps.partitions) >= bucket.bytesMax;
+    return bucket !== undefined && bucket.bytesOf(this.#deps.layout.partitions) >= bucket.bytesMax;
   }
 
   /** The buckets that have such a quota. */
   view(): readonly BucketFill[] {
     return [...this.#buckets].map(([name, bucket]) => {
-      const bytes = Math.round(bucket.bytesOf(this.#deps.partitions));
+      const bytes = Math.round(bucket.bytesOf(this.#deps.layout.partitions));
       return { bucket: name, bytes, bytesMax: bucket.bytesMax };
     });
   }
 
-  async #count(): Promise<void> {
-    for (;;) {
-      const next = this.#isStopped ? undefined : this.#nextUncounted();
-      if (next === undefined) {
-        this.#isCounting = false;
-        return;
-      }
-      await this.#countPartition(...next);
+  async #count(signal: AbortSignal): Promise<void> {
+    this.#isCounting = true;
+    try {
+      for (let next = this.#nextUncounted(); next && !signal.aborted; next = this.#nextUncounted())
+        await this.#countPartition(...next);
+    } finally {
+      this.#isCounting = false;
     }
   }
 
@@ -141,9 +133,8 @@ export class StoredBytes {
     let bytes = 0;
     // Called in one piece with the beginning of the walk, which shows the records as they are now.
     bucket.begin(partition);
-    // Record keys begin with the name of their bucket, so the name alone comes right before the keys of the bucket.
-    for await (const [recordKey, read] of records.entries(partition, new TextEncoder().encode(name))) {
-      if (this.#isStopped || bucketNameOf(recordKey) !== name) break;
+    for await (const [recordKey, read] of records.bucketEntries(partition, name)) {
+      if (this.#tasks.signal.aborted) break;
       if (read.kind === 'found') {
         const size = sizeOf(recordKey, read.record);
         bucket.add(partition, read.record, size);
@@ -165,11 +156,11 @@ class CountedBucket {
   /** The partitions that were read or are being read. */
   readonly #counted = new Set<PartitionId>();
   readonly #bytes = new ExpiringBytes();
-  readonly #wallMicros: () => number;
+  readonly #clock: Clock;
   #held = 0;
 
-  constructor(wallMicros: () => number) {
-    this.#wallMicros = wallMicros;
+  constructor(clock: Clock) {
+    this.#clock = clock;
   }
 
   /** Whether everything that was counted belongs to these partitions. */
@@ -188,12 +179,12 @@ class CountedBucket {
   }
 
   add(partition: PartitionId, record: Uint8Array, bytes: number): void {
-    if (this.#counted.has(partition)) this.#bytes.add(record, bytes, this.#wallMicros());
+    if (this.#counted.has(partition)) this.#bytes.add(record, bytes, this.#clock.wallMicros());
   }
 
   /** The estimated size in the whole cluster, each key once. */
   bytesOf(partitions: number): number {
-    const total = this.#bytes.total(this.#wallMicros());
+    const total = this.#bytes.total(this.#clock.wallMicros());
     return this.#held === 0 ? 0 : Math.max(0, (total * partitions) / this.#held);
   }
 }

@@ -5,7 +5,6 @@
 
 import type { Config } from '../../config/config.ts';
 import { HybridClock } from '../../core/causality/clocks.ts';
-import type { VersionedRecord } from '../../core/causality/record.ts';
 import { RequestMemory } from '../../core/causality/request-memory.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { nameOf } from '../../env/key-name.ts';
@@ -13,7 +12,6 @@ import { FormatOnDemand } from '../../membership/format-on-demand.ts';
 import { LateWrites } from '../../reconfiguration/rebalance/late-writes.ts';
 import { ReplicaTrees } from '../../repair/anti-entropy/replica-trees.ts';
 import type { EpochClosing } from '../../repair/epoch-closing.ts';
-import type { TombstonePolicy } from '../../repair/tombstones/tombstone-policy.ts';
 import { LinearizableRecords } from '../../replica/linearizable-records.ts';
 import type { RecordChanges } from '../../replica/pending-records.ts';
 import { PlacedRecords } from '../../replica/placed-records.ts';
@@ -50,8 +48,8 @@ export interface ReplicaParts {
   readonly dataTypes: FormatOnDemand;
   /** The storage format with keys that have a group. */
   readonly groups: FormatOnDemand;
-  /** Told of each change of a record. */
-  readonly followers: Pick<RecordFollowers, 'watched'>;
+  /** `watched` is told of each new version. While it's `undefined`, writes pay only for that check. */
+  readonly followers: { watched: ((place: RecordPlace) => void) | undefined };
 }
 
 /** Reads what is stored of trees and tombstones. Rejects with EngineError. */
@@ -61,24 +59,37 @@ export async function wireReplica(
   config: Config,
   overrides: Pick<NodeOverrides, 'epochClosing'> = {},
 ): Promise<ReplicaParts> {
-  const { env, layout, keyHash64 } = foundation;
+  const { env, log, layout, keyHash64 } = foundation;
+  const throttle = foundation.background.throttle('rebuild');
   const wallMicros = (): number => env.clock.wallMicros();
   const clock = new HybridClock(wallMicros, store.identity.highWaterMicros, config.clock.aheadMsMax * 1_000);
   const identity = identityOf(store, env);
   const recordCache = new RecordCache(config.storage.recordCacheBytes, () =>
     env.rarePath('record-cache-misses'),
   );
-  const changes = new RecordFollowers();
+  const followers: ReplicaParts['followers'] = { watched: undefined };
+  // Nothing is written before all of these parts exist.
+  const changes: RecordChanges = {
+    changed(place, before, after, sync) {
+      checked.check.changed(place, before, after);
+      if (before === 'damaged') checked.lostRecords.replaced(place);
+      trees.changed(place, before, after, sync);
+      lateWrites.changed(place);
+      storedBytes.changed(place, before, after);
+      // Records that are only collected, or written again unchanged, are no news.
+      if (after !== undefined && after !== before) followers.watched?.(place);
+    },
+    isWalked: (partition) => trees.isWalked(partition),
+  };
   const requests = new RequestMemory(
     { monotonicMs: () => env.clock.monotonicMs(), crc32, nameOf },
     requestMemory,
   );
   const closing = wireEpochClosing(foundation, store, config, overrides);
-  const closeEpochs = (record: VersionedRecord): VersionedRecord => closing.close(record);
   const writable = (): number => store.identity.writtenFormat;
   const dataTypes = new FormatOnDemand({ env, format: dataTypesFormat, writable });
   const groups = new FormatOnDemand({ env, format: groupsFormat, writable });
-  const storedBytes = countStoredBytes(foundation, store);
+  const storedBytes = new StoredBytes({ env, log, layout, records: store.records, throttle });
   const replica = new Replica(
     {
       records: store.records,
@@ -87,7 +98,7 @@ export async function wireReplica(
       identity,
       clock,
       requests,
-      closeEpochs,
+      closeEpochs: (record) => closing.close(record),
       hasStates: () => dataTypes.isOpen,
       isFull: (bucket) => storedBytes.isFull(bucket),
       wallMicros,
@@ -95,17 +106,36 @@ export async function wireReplica(
     },
     { recordBytesMax: config.limits.recordBytesMax, membersMax: config.dataTypes.membersMax },
   );
-  const checked = await checkTombstones(foundation, { store, clock, replica }, config);
-  const onRead = closeWhenRead(foundation, { closing, replica, records: () => records });
-  const trees = treesOf(foundation, { store, replica, check: checked.check, onRead }, config);
+  const checked: CheckedTombstones = await checkTombstones(foundation, { store, clock, replica }, config);
+  const trees: ReplicaTrees = new ReplicaTrees(
+    {
+      env,
+      self: config.node,
+      hash64: layout.hash64,
+      keyHash64,
+      buckets: layout.classes,
+      heldPartitions: layout.heldPartitions,
+      ownedPartitions: (ownerClass, node) => layout.placementFor(ownerClass).ownedPartitions(node),
+      records: store.records,
+      store: store.trees,
+      changesIn: (partition) => replica.changesIn(partition),
+      throttle,
+      isAged: (recordKey, record) => checked.check.isAged(recordKey, record),
+      onRead: closeWhenRead(foundation, { closing, replica, records: () => records }),
+      onRepaired: (partition) =>
+        log.warn({ partition }, 'Merkle tree did not match the data on disk; rebuilt the tree'),
+      // Also called for a run that the end of the node interrupts. A failed store has told its own listeners.
+      onError: (error) => log.debug({ error }, 'trees could not be read or stored'),
+    },
+    { partitions: layout.partitions, rebuildEveryMs: config.antiEntropy.rebuildIntervalMs },
+  );
   const lateWrites = new LateWrites({
-    leaving: () => foundation.layout.leavingPartitions,
+    leaving: () => layout.leavingPartitions,
     storeOf: (node) => checked.log.lastStoreOf(node),
   });
-  changes.follow(checked, trees, lateWrites, storedBytes);
   // Opened before anything is written, because the trees must know by then what is stored of them.
   await trees.open();
-  foundation.layout.onChange((map, before) => {
+  layout.onChange((map, before) => {
     checked.layoutChanged(map, before);
     trees.layoutChanged();
     lateWrites.layoutChanged(map, before);
@@ -150,107 +180,6 @@ export async function wireReplica(
     storedBytes,
     dataTypes,
     groups,
-    followers: changes,
+    followers,
   };
-}
-
-function countStoredBytes({ env, layout, background, log }: Foundation, { records }: DataStore): StoredBytes {
-  return new StoredBytes({
-    records,
-    quotas: () =>
-      (layout.map.access?.bucketQuotas ?? []).flatMap(({ bucket, storedBytes }) =>
-        storedBytes === undefined ? [] : [[bucket, storedBytes] as const],
-      ),
-    heldPartitions: (bucket) => {
-      const ownerClass = layout.ownerClassOf(bucket);
-      return ownerClass === undefined ? [] : layout.heldPartitions(ownerClass, layout.self.id);
-    },
-    partitions: layout.partitions,
-    throttle: background.throttle('rebuild'),
-    wallMicros: () => env.clock.wallMicros(),
-    // A failed store has told its own listeners.
-    onError: (error) => log.debug({ error }, 'the bytes of a bucket could not be counted'),
-  });
-}
-
-function treesOf(
-  { env, log, layout, keyHash64, background }: Foundation,
-  {
-    store,
-    replica,
-    check,
-    onRead,
-  }: {
-    readonly store: DataStore;
-    readonly replica: Replica;
-    readonly check: TombstonePolicy;
-    readonly onRead: (recordKey: Uint8Array, record: Uint8Array) => void;
-  },
-  config: Config,
-): ReplicaTrees {
-  const { hash64, classes, heldPartitions, partitions } = layout;
-  return new ReplicaTrees(
-    {
-      env,
-      self: config.node,
-      hash64,
-      keyHash64,
-      buckets: classes,
-      heldPartitions,
-      ownedPartitions: (replication, node) => layout.placementFor(replication).ownedPartitions(node),
-      records: store.records,
-      store: store.trees,
-      changesIn: (partition) => replica.changesIn(partition),
-      throttle: background.throttle('rebuild'),
-      isAged: (recordKey, record) => check.isAged(recordKey, record),
-      onRead,
-      onRepaired: (partition) =>
-        log.warn(
-          { partition },
-          'a partition that was read again differs from its trees: they were put right',
-        ),
-      // Also called for a run that the end of the node interrupts. A failed store has told its own listeners.
-      onError: (error) => log.debug({ error }, 'trees could not be read or stored'),
-    },
-    { partitions, rebuildEveryMs: config.antiEntropy.rebuildIntervalMs },
-  );
-}
-
-/** Passes each change of a record on to the judge of tombstones, the trees and others, which are made after the replica. */
-class RecordFollowers implements RecordChanges {
-  #checked: CheckedTombstones | undefined;
-  #trees: ReplicaTrees | undefined;
-  #lateWrites: LateWrites | undefined;
-  #storedBytes: StoredBytes | undefined;
-  /** `undefined`: nobody watches, and writes pay only for this comparison. */
-  watched: ((place: RecordPlace) => void) | undefined;
-
-  /** Must be called before the first write. */
-  follow(
-    checked: CheckedTombstones,
-    trees: ReplicaTrees,
-    lateWrites: LateWrites,
-    storedBytes: StoredBytes,
-  ): void {
-    this.#checked = checked;
-    this.#trees = trees;
-    this.#lateWrites = lateWrites;
-    this.#storedBytes = storedBytes;
-  }
-
-  changed(...change: Parameters<RecordChanges['changed']>): void {
-    const [place, before, after, sync] = change;
-    const { check, lostRecords } = this.#checked as CheckedTombstones;
-    check.changed(place, before, after);
-    if (before === 'damaged') lostRecords.replaced(place);
-    (this.#trees as ReplicaTrees).changed(place, before, after, sync);
-    (this.#lateWrites as LateWrites).changed(place);
-    (this.#storedBytes as StoredBytes).changed(place, before, after);
-    // Records that are only collected, or written again unchanged, are no news.
-    if (this.watched !== undefined && after !== undefined && after !== before) this.watched(place);
-  }
-
-  isWalked(partition: Parameters<RecordChanges['isWalked']>[0]): boolean {
-    return (this.#trees as ReplicaTrees).isWalked(partition);
-  }
 }

@@ -20,11 +20,12 @@ import { quorumOf } from '../../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
-import type { ChangeProgress, Hello } from '../../gen/kindred/peer/v1/peer.ts';
+import type { Env } from '../../env/env.ts';
+import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
-import type { NextMap } from '../cluster-map/next-map.ts';
-import type { MemberReports } from '../member-reports.ts';
+import type { PromiseStore } from '../../storage/stores/promise-store.ts';
+import { type AskMember, MemberReports } from '../member-calls.ts';
 import {
   type Administration,
   type ChangePlan,
@@ -37,29 +38,20 @@ import {
   type Rejection,
   rejected,
 } from './administration.ts';
-import { recoverCluster } from './cluster-recovery.ts';
-import type { ChangeObserver } from './observed-change.ts';
+import { lastStoresOf, type RecoveryDependencies, recoverCluster } from './cluster-recovery.ts';
+import { ChangeObserver } from './observed-change.ts';
 import type { PlannedChanges } from './planned-changes.ts';
 
-export interface AdministrationDependencies {
+export interface AdministrationDependencies extends RecoveryDependencies {
+  readonly env: Pick<Env, 'clock'>;
   /** Of this node's store. All members have the same format. */
-  readonly identity: { readonly format: number; readonly replicaId: number };
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'locatedMap' | 'hash64'>;
-  readonly wallMicros: () => number;
-  /** The highest ballot that this node has promised for linearizable keys. */
-  readonly highestRound: () => number;
-  readonly next: NextMap;
-  readonly reports: MemberReports;
-  readonly observer: ChangeObserver;
+  readonly identity: { readonly format: number };
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'locatedMap' | 'hash64' | 'onChange'>;
+  readonly promises: Pick<PromiseStore, 'highestRound'>;
+  readonly ask: AskMember;
   readonly plans: PlannedChanges;
   /** Nodes that wait to be added, with their own descriptions. */
-  readonly waiting: () => readonly MapMember[];
-  /** The greeting of another member's present process. `undefined`: it is not up. */
-  readonly handshakeOf: (node: NodeId) => Hello | undefined;
-  /** Whether a member answers now, on a new connection if there is none. */
-  readonly responses: (node: NodeId) => Promise<boolean>;
-  /** The replica id of the last known store of a member, even if the member is down. */
-  readonly lastStoreOf: (node: NodeId) => number | undefined;
+  readonly waitingNodes: { readonly list: readonly MapMember[] };
 }
 
 /** Others may change the map meanwhile. Then a change of a bucket or of permissions is made again from the newer map. */
@@ -67,9 +59,14 @@ const attemptsMax = 5;
 
 export class ClusterAdministration implements Administration {
   readonly #deps: AdministrationDependencies;
+  readonly #reports: MemberReports;
+  readonly #observer: ChangeObserver;
 
   constructor(dependencies: AdministrationDependencies) {
+    const { env, layout, ask } = dependencies;
     this.#deps = dependencies;
+    this.#reports = new MemberReports(ask, env.clock);
+    this.#observer = new ChangeObserver(layout, () => env.clock.monotonicMs());
   }
 
   async plan(wish: ChangeWish): Promise<ChangePlan | Rejection> {
@@ -118,7 +115,7 @@ export class ClusterAdministration implements Administration {
     // What a node has copied for an earlier plan is out of date when the node joins again.
     const staying = new Set([...map.present.members, ...planned.next.members].map(({ id }) => id));
     const dropped = membersOf(map).filter(({ id }) => !staying.has(id));
-    const stores = this.#storesOf([...lost, ...dropped.map(({ id }) => id)]);
+    const stores = lastStoresOf(this.#deps, [...lost, ...dropped.map(({ id }) => id)]);
     return this.#decide(beginChange(map, planned.next, { nodes: lost, stores }));
   }
 
@@ -137,19 +134,18 @@ export class ClusterAdministration implements Administration {
     }
     // A member that stays may come back with its data.
     const leaving = lost.filter((node) => map.present.members.every(({ id }) => id !== node));
-    const stores = this.#storesOf(leaving);
+    const stores = lastStoresOf(this.#deps, leaving);
     return this.#alive(lost) ?? this.#decide(abortChange(map, { nodes: lost, stores }));
   }
 
   recover(wish: RecoveryWish): Promise<RecoveredCluster | Rejection> {
-    const storesOf = (nodes: readonly NodeId[]): readonly number[] => this.#storesOf(nodes);
-    return recoverCluster({ ...this.#deps, store: this.#deps.identity.replicaId, storesOf }, wish);
+    return recoverCluster(this.#deps, wish);
   }
 
   async status(): Promise<ClusterStatus> {
-    const { layout, reports, observer, waiting } = this.#deps;
+    const { layout, waitingNodes } = this.#deps;
     const map = layout.locatedMap;
-    const responses = await reports.ask(map);
+    const responses = await this.#reports.ask(map);
     const present = new Set(map.present.members.map(({ id }) => id));
     const other = new Set((map.change?.other ?? map.present).members.map(({ id }) => id));
     const isFormer = map.change?.step === 'tidy';
@@ -162,7 +158,7 @@ export class ClusterAdministration implements Administration {
       const response = responses.get(id);
       return response !== undefined && response.number >= map.number ? response : undefined;
     };
-    const step = map.change && nextStepOf(map, { reports: responses, awayMs: reports.awayMs });
+    const step = map.change && nextStepOf(map, { reports: responses, awayMs: this.#reports.awayMs });
     return {
       map,
       members: membersOf(map).map((member) => ({
@@ -171,9 +167,9 @@ export class ClusterAdministration implements Administration {
         isVoter: map.deciders.some(({ node }) => node === member.id),
         progress: progressOf(member.id),
       })),
-      waiting: waiting(),
+      waiting: waitingNodes.list,
       waitsFor: step?.kind === 'wait' ? step.for : [],
-      change: observer.last,
+      change: this.#observer.last,
     };
   }
 
@@ -186,16 +182,18 @@ export class ClusterAdministration implements Administration {
   }
 
   deleteBucket(name: string): Promise<DecidedMap | Rejection> {
-    return this.#changeMap((map) => deleteBucket(map, name, this.recentRevision(), this.#deps.wallMicros()));
+    return this.#changeMap((map) =>
+      deleteBucket(map, name, this.recentRevision(), this.#deps.env.clock.wallMicros()),
+    );
   }
 
   recentRevision(): number {
-    const { layout, highestRound } = this.#deps;
-    return revisionFloor(Math.max(layout.map.roundsFrom ?? 0, highestRound()));
+    const { layout, promises } = this.#deps;
+    return revisionFloor(Math.max(layout.map.roundsFrom ?? 0, promises.highestRound));
   }
 
   advanceRevisions(revision: number): Promise<DecidedMap | Rejection> {
-    const nowMicros = this.#deps.wallMicros();
+    const nowMicros = this.#deps.env.clock.wallMicros();
     return this.#changeMap((map) => advanceRevisions(map, revision, nowMicros));
   }
 
@@ -234,10 +232,7 @@ export class ClusterAdministration implements Administration {
       const then = mayFollow
         ? 'It may still happen: look at the status before you try again'
         : 'Nothing has changed: try again';
-      const { layout, identity, handshakeOf } = this.#deps;
-      const recovery = clusterRecoveryAdvice(layout.map, (node) =>
-        node === layout.self.id ? identity.replicaId : handshakeOf(node)?.replicaId,
-      );
+      const recovery = clusterRecoveryAdvice(this.#deps.layout.map, this.#deps.storeOf);
       const rejection = rejected(
         'unreachable',
         `the change was not decided, because ${reason}. ${recovery ?? then}`,
@@ -280,7 +275,7 @@ export class ClusterAdministration implements Administration {
 
   /** The request, completed with what the new nodes say about themselves. */
   #requestOf({ add = [], replace = [], ...rest }: ChangeWish): ChangeRequest | Rejection {
-    const waiting = new Map(this.#deps.waiting().map((node) => [node.id, memberOf(node)]));
+    const waiting = new Map(this.#deps.waitingNodes.list.map((node) => [node.id, memberOf(node)]));
     const missing = [...add, ...replace.map(([, by]) => by)].find((node) => !waiting.has(node));
     if (missing !== undefined) {
       const members = membersOf(this.#deps.layout.map);
@@ -312,13 +307,6 @@ export class ClusterAdministration implements Administration {
       'state',
       `${alive} is up, so it is not lost. Is the name right? A node that is up hands over what it holds: leave out --lost`,
     );
-  }
-
-  #storesOf(nodes: readonly NodeId[]): readonly number[] {
-    const { layout, lastStoreOf } = this.#deps;
-    const voter = (node: NodeId): number | undefined =>
-      layout.map.deciders.find((one) => one.node === node)?.store;
-    return nodes.flatMap((node) => lastStoreOf(node) ?? voter(node) ?? []);
   }
 }
 

@@ -11,6 +11,7 @@ import type { NodeId } from '../../core/identity.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
+import type { MapFetcher } from '../cluster-map/map-fetcher.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
 import { type RecoveredCluster, type RecoveryWish, type Rejection, rejected } from './administration.ts';
 
@@ -19,12 +20,11 @@ export interface RecoveryDependencies {
   readonly next: Pick<NextMap, 'decide' | 'tell'>;
   /** The greeting of another member's present process. `undefined`: it is not up. */
   readonly handshakeOf: (node: NodeId) => Hello | undefined;
-  /** Whether a member answers now, on a new connection if there is none. */
-  readonly responses: (node: NodeId) => Promise<boolean>;
-  /** The replica id of this node's store. */
-  readonly store: number;
-  /** The replica ids of the known stores of these members. */
-  readonly storesOf: (nodes: readonly NodeId[]) => readonly number[];
+  readonly fetcher: Pick<MapFetcher, 'responds'>;
+  /** The replica ID of a member's store, or `undefined` if the member is down. */
+  readonly storeOf: (node: NodeId) => number | undefined;
+  /** The replica ID of the last known store of a member, even if the member is down. */
+  readonly lastStoreOf: (node: NodeId) => number | undefined;
 }
 
 /** A release that knows this storage format can vote on such a map. */
@@ -34,7 +34,7 @@ export async function recoverCluster(
   deps: RecoveryDependencies,
   { lost = [], confirm }: RecoveryWish,
 ): Promise<RecoveredCluster | Rejection> {
-  const { layout, next, storesOf } = deps;
+  const { layout, next } = deps;
   const { clusterId } = layout.map;
   if (confirm !== clusterId)
     return rejected(
@@ -44,7 +44,7 @@ export async function recoverCluster(
   const problem = await levelSurvivors(deps, lost);
   if (problem !== undefined) return problem;
   const forgetful = forgetfulVoters(deps, layout.map, lost);
-  const draft = recoveredMap(layout.map, { nodes: lost, stores: storesOf(lost), forgetful });
+  const draft = recoveredMap(layout.map, { nodes: lost, stores: lastStoresOf(deps, lost), forgetful });
   const outcome = await next.decide(draft, lost);
   // An earlier attempt, or that of another operator, may have succeeded instead.
   const map = outcome.kind === 'decided' ? outcome.map : layout.map;
@@ -57,6 +57,15 @@ export async function recoverCluster(
     'unreachable',
     `the cluster was not recovered, because ${outcome.reason}. ${then}: try again`,
   );
+}
+
+/** The replica IDs of the last known stores of these members. */
+export function lastStoresOf(
+  { layout, lastStoreOf }: RecoveryDependencies,
+  nodes: readonly NodeId[],
+): readonly number[] {
+  const { deciders } = layout.map;
+  return nodes.flatMap((id) => lastStoreOf(id) ?? deciders.find(({ node }) => node === id)?.store ?? []);
 }
 
 /** Brings all members that are not lost to the newest map that any of them knows. Resolves with what prevents a recovery. */
@@ -75,7 +84,7 @@ async function levelSurvivors(
     const missing = survivorsProblem(deps, map, lost);
     if (missing !== undefined) return missing;
     // A recovery cannot be taken back, and this node may only have lost its connections a moment ago.
-    const responding = await Promise.all(lost.map(deps.responses));
+    const responding = await Promise.all(lost.map((node) => deps.fetcher.responds(node)));
     const alive = lost.find((_, at) => responding[at]);
     if (alive !== undefined) return notLost(alive);
     const survivors = membersOf(map)
@@ -138,14 +147,10 @@ function survivorsProblem(
 }
 
 /** Whether enough deciders are up with the stores that they had. */
-function canDecide(
-  { layout: { self }, store: own, handshakeOf }: RecoveryDependencies,
-  map: ClusterMap,
-  lost: readonly NodeId[],
-): boolean {
+function canDecide({ storeOf }: RecoveryDependencies, map: ClusterMap, lost: readonly NodeId[]): boolean {
   const { voters, needed } = electorateOf(map, lost);
   const able = voters.filter(({ node, store }) => {
-    const present = node === self.id ? own : handshakeOf(node)?.replicaId;
+    const present = storeOf(node);
     return present !== undefined && (store ?? present) === present;
   });
   return able.length >= needed;
@@ -153,13 +158,13 @@ function canDecide(
 
 /** Survivors whose present stores are not those that vote for them on linearizable keys. */
 function forgetfulVoters(
-  { layout: { self }, store: own, handshakeOf }: RecoveryDependencies,
+  { storeOf }: RecoveryDependencies,
   { voters = [] }: ClusterMap,
   lost: readonly NodeId[],
 ): readonly NodeId[] {
   return voters
     .filter(({ node, store, isGivenUp }) => {
-      const present = node === self.id ? own : handshakeOf(node)?.replicaId;
+      const present = storeOf(node);
       return !lost.includes(node) && isGivenUp !== true && present !== undefined && present !== store;
     })
     .map(({ node }) => node);

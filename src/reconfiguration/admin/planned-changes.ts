@@ -5,13 +5,12 @@
 
 import type { ChangeRequest } from '../../core/cluster-map/change-plan.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
-import type { Hash64 } from '../../core/layout/token.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 
-/** Shares plans between members by gossip. */
-export interface PlanBoard {
-  publish(plan: string): void;
-  /** The newest plan of each member that has published one. */
-  plans(): readonly string[];
+/** Shares plans between members. `GossipState` implements it. */
+export interface PlanGossip {
+  set(key: string, value: string): void;
+  get(node: string, key: string): string | undefined;
 }
 
 export interface KnownPlan {
@@ -20,19 +19,21 @@ export interface KnownPlan {
   readonly request: ChangeRequest;
 }
 
+/** The gossip entry with the newest plan of a member. */
+const planEntry = 'plan';
 /** An operator compares a few plans, not hundreds. */
 const plansMax = 32;
 /** The maximum size of an entry of gossip, in UTF-8. Only this member knows a larger plan. */
 const publishedBytesMax = 4_000;
 
 export class PlannedChanges {
-  readonly #hash64: Hash64;
-  readonly #board: PlanBoard;
+  readonly #layout: Pick<ClusterLayout, 'members' | 'hash64'>;
+  readonly #gossip: PlanGossip;
   readonly #own = new Map<string, KnownPlan>();
 
-  constructor(hash64: Hash64, board: PlanBoard) {
-    this.#hash64 = hash64;
-    this.#board = board;
+  constructor(layout: Pick<ClusterLayout, 'members' | 'hash64'>, gossip: PlanGossip) {
+    this.#layout = layout;
+    this.#gossip = gossip;
   }
 
   add(map: Pick<ClusterMap, 'number' | 'clusterId'>, request: ChangeRequest): KnownPlan {
@@ -42,14 +43,16 @@ export class PlannedChanges {
     const [oldest] = this.#own.keys();
     if (this.#own.size > plansMax && oldest !== undefined) this.#own.delete(oldest);
     const text = JSON.stringify(plan);
-    if (new TextEncoder().encode(text).length <= publishedBytesMax) this.#board.publish(text);
+    if (new TextEncoder().encode(text).length <= publishedBytesMax) this.#gossip.set(planEntry, text);
     return plan;
   }
 
   find(id: string, { clusterId }: Pick<ClusterMap, 'clusterId'>): KnownPlan | undefined {
     const own = this.#own.get(id);
     if (own !== undefined) return own;
-    for (const text of this.#board.plans()) {
+    for (const text of this.#layout.members.flatMap(
+      (member) => this.#gossip.get(member.id, planEntry) ?? [],
+    )) {
       const plan = parse(text);
       if (plan?.id !== id) continue;
       // Whatever a member publishes, an id stands for one content only.
@@ -59,7 +62,9 @@ export class PlannedChanges {
   }
 
   #idOf({ number, clusterId }: Pick<ClusterMap, 'number' | 'clusterId'>, request: ChangeRequest): string {
-    const { high } = this.#hash64(new TextEncoder().encode(JSON.stringify([clusterId, number, request])));
+    const { high } = this.#layout.hash64(
+      new TextEncoder().encode(JSON.stringify([clusterId, number, request])),
+    );
     return (high >>> 8).toString(16).padStart(6, '0');
   }
 }

@@ -6,12 +6,13 @@
 import { followedBy } from '../../core/cluster-map/change-steps.ts';
 import { mapAt } from '../../core/cluster-map/member-address.ts';
 import type { NodeId } from '../../core/identity.ts';
+import type { Env } from '../../env/env.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { NextMap } from './next-map.ts';
 
 export interface AddressRecorderDependencies {
-  readonly monotonicMs: () => number;
+  readonly env: Pick<Env, 'clock'>;
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'others' | 'member' | 'isMember'>;
   readonly next: Pick<NextMap, 'decide'>;
   /** The handshake of another member's current process. `undefined`: it is not up. */
@@ -31,10 +32,10 @@ export class AddressRecorder {
 
   /** Proposes a map if a member is up at another address than the map says. Rejects if this node's disk fails. */
   async record(): Promise<void> {
-    const { layout, next, handshakeOf, monotonicMs } = this.#deps;
+    const { layout, next, handshakeOf, env } = this.#deps;
     const { map, self } = layout;
     // Map 1 is the configuration file, and a second map would make the cluster ignore that file.
-    if (map.number === 1 || !layout.isMember(self.id) || monotonicMs() < this.#notBeforeMs) return;
+    if (map.number === 1 || !layout.isMember(self.id) || env.clock.monotonicMs() < this.#notBeforeMs) return;
     // Only the first member that is able to do so proposes, so that members with different views do not undo each other's maps.
     if (layout.others.some(({ id }) => id < self.id && handshakeOf(id)?.address !== undefined)) return;
     const moved = mapAt(map, ({ id }) =>
@@ -42,6 +43,6 @@ export class AddressRecorder {
     );
     if (moved === map) return;
     const outcome = await next.decide(followedBy(moved, {}));
-    if (outcome.kind === 'undecided') this.#notBeforeMs = monotonicMs() + retryMs;
+    if (outcome.kind === 'undecided') this.#notBeforeMs = env.clock.monotonicMs() + retryMs;
   }
 }

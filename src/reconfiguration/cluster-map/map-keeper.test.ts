@@ -38,8 +38,9 @@ beforeEach(() => {
   keeper = new MapKeeper({
     layout,
     identity,
-    handshakeOf: () => undefined,
+    storeOf: () => undefined,
     prepare: (map) => void prepared.push(map.number),
+    dropObsolete: async () => {},
     onFormatRaised: (format) => raised.push(format),
   });
 });
@@ -78,8 +79,8 @@ test('what may not be here under the map that is taken is dropped first, and no 
       await tick();
       void own.take(mapWith(3));
     },
-    dropDeleted: async ({ number }) => void dropped.push([number, layout.serving]),
-    handshakeOf: () => undefined,
+    dropObsolete: async ({ number }) => void dropped.push([number, layout.serving]),
+    storeOf: () => undefined,
     onFormatRaised: () => {},
   });
   await own.take(mapWith(2));

@@ -14,16 +14,16 @@ import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import { MapVoter, type MapVoterDependencies } from './map-voter.ts';
 
-export interface MapKeeperDependencies extends Pick<MapVoterDependencies, 'handshakeOf'> {
+export interface MapKeeperDependencies extends Pick<MapVoterDependencies, 'storeOf'> {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'holdCalls' | 'adopt'>;
   readonly identity: Pick<
     IdentityStore,
     'replicaId' | 'format' | 'mapVotes' | 'saveMapVotes' | 'saveClusterMap'
   >;
   /** Does what may take long, before calls are held. Also called for a map that is only voted on. */
-  readonly prepare?: (map: ClusterMap) => Promise<void> | void;
+  readonly prepare: (map: ClusterMap) => Promise<void> | void;
   /** Drops what must not be here when the node serves by this map. No call is served meanwhile. Rejects with EngineError. */
-  readonly dropDeleted?: (map: ClusterMap) => Promise<void>;
+  readonly dropObsolete: (map: ClusterMap) => Promise<void>;
   /** The format of the store was raised. From now on greetings have to mention it. */
   readonly onFormatRaised: (format: number) => void;
 }
@@ -39,10 +39,10 @@ export class MapKeeper {
 
   constructor(dependencies: MapKeeperDependencies) {
     this.#deps = dependencies;
-    const { layout, identity, handshakeOf } = dependencies;
+    const { layout, identity, storeOf } = dependencies;
     this.#newest = layout.map;
     this.#format = identity.format;
-    this.voter = new MapVoter({ self: layout.self.id, identity, handshakeOf, map: () => layout.map });
+    this.voter = new MapVoter({ self: layout.self.id, identity, storeOf, map: () => layout.map });
   }
 
   /**
@@ -95,7 +95,7 @@ export class MapKeeper {
   /** Prepares early, because when others serve by the map, calls wait for this node. */
   async #prepareEarly(map: ClusterMap): Promise<void> {
     try {
-      await this.#deps.prepare?.(map);
+      await this.#deps.prepare(map);
     } catch {
       // It fails again if the map is decided, and then somebody waits for it.
     }
@@ -107,12 +107,12 @@ export class MapKeeper {
   }
 
   async #takeNewest(): Promise<void> {
-    const { layout, identity, prepare, dropDeleted } = this.#deps;
-    await prepare?.(this.#newest);
+    const { layout, identity, prepare, dropObsolete } = this.#deps;
+    await prepare(this.#newest);
     const map = this.#newest;
     // This and the queueing of the map are one synchronous step. A call that came in between would be accepted after the map.
     layout.holdCalls(map.number);
-    await dropDeleted?.(map);
+    await dropObsolete(map);
     await identity.saveClusterMap(encodeMap(map), formatOfMap(map));
     layout.adopt(map);
     this.#tellFormat();

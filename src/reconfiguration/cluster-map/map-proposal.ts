@@ -4,9 +4,11 @@ import { type ClusterMap, decodeMap, encodeMap } from '../../core/cluster-map/cl
 import { BallotCount } from '../../core/cluster-map/paxos/ballot-count.ts';
 import { type Electorate, electorateOf, type Voter } from '../../core/cluster-map/paxos/voters.ts';
 import type { NodeId } from '../../core/identity.ts';
+import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { MapVote } from '../../gen/kindred/peer/v1/peer.ts';
-import type { MemberCalls, Response } from '../member-calls.ts';
+import type { RequestFailure, RequestOutcome } from '../../peer-link/peer-request.ts';
+import { type AskMember, memberTimeoutMs } from '../member-calls.ts';
 import type { MapVoter } from './map-voter.ts';
 
 /** The map that was decided need not be the one that was proposed. */
@@ -20,7 +22,7 @@ export type ProposalOutcome =
 
 export interface MapProposalDependencies {
   readonly env: Pick<Env, 'timers' | 'random'>;
-  readonly calls: Pick<MemberCalls, 'tellMap' | 'voteOnMap'>;
+  readonly ask: AskMember;
   readonly voter: Pick<MapVoter, 'newBallot'>;
 }
 
@@ -45,45 +47,37 @@ export async function proposeMap(
     const ballot = await deps.voter.newBallot(present, next.number, heard);
     if (ballot === undefined) break;
     const count = new BallotCount(ballot, electorate, text);
-    const round = new BallotRound(deps.calls, { present, number: next.number, electorate, count });
+    const round = new BallotRound({ ask: deps.ask, present, number: next.number, electorate, count });
     const map = await round.run();
     if (map !== undefined) return { kind: 'decided', map };
     mayFollow ||= round.asksFor === text;
     // Nobody else is proposing, so another ballot would end in the same way.
     if (round.heard <= ballot) return { kind: 'undecided', reason: round.problems, mayFollow };
     heard = round.heard;
-    await new Promise<void>((resolve) => timers.after(random.fraction() * pauseMsMax, resolve));
+    await sleep(timers, random.fraction() * pauseMsMax);
   }
   return { kind: 'undecided', reason: 'other members propose changes, too', mayFollow };
 }
 
+interface BallotDependencies {
+  readonly ask: AskMember;
+  readonly present: ClusterMap;
+  /** The number of the map that is voted on. */
+  readonly number: number;
+  readonly electorate: Electorate;
+  readonly count: BallotCount;
+}
+
 /** One ballot, from the first question to its end. */
 class BallotRound {
-  readonly #calls: MapProposalDependencies['calls'];
-  readonly #present: ClusterMap;
-  readonly #number: number;
-  readonly #electorate: Electorate;
-  readonly #count: BallotCount;
+  readonly #deps: BallotDependencies;
   /** The greatest ballot that any voter has promised. */
   heard = 0;
   /** For each voter, why its vote is missing. */
   readonly #problems = new Map<NodeId, string>();
 
-  constructor(
-    calls: MapProposalDependencies['calls'],
-    about: {
-      readonly present: ClusterMap;
-      /** The number of the map that is voted on. */
-      readonly number: number;
-      readonly electorate: Electorate;
-      readonly count: BallotCount;
-    },
-  ) {
-    this.#calls = calls;
-    this.#present = about.present;
-    this.#number = about.number;
-    this.#electorate = about.electorate;
-    this.#count = about.count;
+  constructor(dependencies: BallotDependencies) {
+    this.#deps = dependencies;
   }
 
   /** A text for people: why votes are missing. */
@@ -93,29 +87,29 @@ class BallotRound {
 
   /** The map that voters were asked to accept. */
   get asksFor(): string | undefined {
-    const { step } = this.#count;
+    const { step } = this.#deps.count;
     return step.kind === 'prepare' ? undefined : step.map;
   }
 
   /** The decided map, or `undefined` if this ballot has decided none. */
   async run(): Promise<ClusterMap | undefined> {
     for (const kind of ['prepare', 'accept'] as const) {
-      if (this.#count.step.kind !== kind) return undefined;
+      if (this.#deps.count.step.kind !== kind) return undefined;
       const map = await this.#askAll(kind);
       if (map !== undefined) return map;
     }
-    const { step } = this.#count;
+    const { step } = this.#deps.count;
     return step.kind === 'decided' ? mapOf(step.map) : undefined;
   }
 
   /** Ends as soon as enough voters have agreed. Resolves with a newer map if a voter has one. */
   #askAll(kind: 'prepare' | 'accept'): Promise<ClusterMap | undefined> {
     return new Promise((resolve, reject) => {
-      let open = this.#electorate.voters.length;
-      for (const voter of this.#electorate.voters) {
+      let open = this.#deps.electorate.voters.length;
+      for (const voter of this.#deps.electorate.voters) {
         this.#ask(voter).then((map) => {
           open--;
-          if (map !== undefined || open === 0 || this.#count.step.kind !== kind) resolve(map);
+          if (map !== undefined || open === 0 || this.#deps.count.step.kind !== kind) resolve(map);
         }, reject);
       }
     });
@@ -123,22 +117,27 @@ class BallotRound {
 
   /** Asks one voter the present question. Resolves with the voter's map if that is newer than the present one. */
   async #ask(voter: Voter): Promise<ClusterMap | undefined> {
-    const { step, ballot } = this.#count;
-    const call = { number: this.#number, ballot, map: step.kind === 'prepare' ? '' : step.map };
-    let response = await this.#calls.voteOnMap(voter.node, call);
-    if (response.kind === 'answer' && isBehind(response.value) && this.#present.number > 1) {
+    const { ask, present, number } = this.#deps;
+    const { step, ballot } = this.#deps.count;
+    const call = { number, ballot, map: step.kind === 'prepare' ? '' : step.map };
+    let response = await ask(voter.node, 'voteOnMap', call);
+    if (response.kind === 'reply' && isBehind(response.value) && present.number > 1) {
       // The voter may have missed the present map.
-      await this.#calls.tellMap(voter.node, encodeMap(this.#present));
-      response = await this.#calls.voteOnMap(voter.node, call);
+      await ask(voter.node, 'tellMap', { map: encodeMap(present) });
+      response = await ask(voter.node, 'voteOnMap', call);
     }
-    if (response.kind === 'answer' && response.value.map !== '') return mapOf(response.value.map);
+    if (response.kind === 'reply' && response.value.map !== '') return mapOf(response.value.map);
     this.#hear(voter, step.kind, response);
     return undefined;
   }
 
-  #hear({ node, store }: Voter, asked: 'prepare' | 'accept' | 'decided', response: Response<MapVote>): void {
-    if (response.kind === 'none') {
-      this.#problems.set(node, response.problem);
+  #hear(
+    { node, store }: Voter,
+    asked: 'prepare' | 'accept' | 'decided',
+    response: RequestOutcome<'voteOnMap'>,
+  ): void {
+    if (response.kind !== 'reply') {
+      this.#problems.set(node, problemOf(response));
       return;
     }
     const { granted, promised, acceptedBallot, accepted, store: voting } = response.value;
@@ -150,11 +149,19 @@ class BallotRound {
       this.#problems.set(node, promised === 0 ? 'has another map' : 'votes on another proposal');
     } else if (asked === 'prepare') {
       const before = acceptedBallot === 0 ? undefined : { ballot: acceptedBallot, map: accepted };
-      this.#count.promised(node, voting, before);
+      this.#deps.count.promised(node, voting, before);
     } else {
-      this.#count.accepted(node, voting);
+      this.#deps.count.accepted(node, voting);
     }
   }
+}
+
+/** Why a voter didn't vote, as the end of a sentence that begins with its name. */
+function problemOf(failure: RequestFailure): string {
+  if (failure.kind === 'error') return `refused: ${failure.error.message}`;
+  return failure.kind === 'timed-out'
+    ? `did not answer within ${memberTimeoutMs / 1_000} s`
+    : 'cannot be reached';
 }
 
 /** A node that may not vote, or has an older map, has promised nothing. */

@@ -19,7 +19,7 @@ import { ballotAbove } from '../../core/cluster-map/paxos/ballot.ts';
 import { electorateOf, mayVote } from '../../core/cluster-map/paxos/voters.ts';
 import { recoveredNumber } from '../../core/cluster-map/recovered-map.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { Hello, MapVote, VoteOnMap } from '../../gen/kindred/peer/v1/peer.ts';
+import type { MapVote, VoteOnMap } from '../../gen/kindred/peer/v1/peer.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 
 export interface MapVoterDependencies {
@@ -27,8 +27,8 @@ export interface MapVoterDependencies {
   readonly identity: Pick<IdentityStore, 'replicaId' | 'mapVotes' | 'saveMapVotes'>;
   /** The newest map that this node has stored. */
   readonly map: () => ClusterMap;
-  /** The greeting of another member's present process. `undefined`: it is not up. */
-  readonly handshakeOf: (node: NodeId) => Pick<Hello, 'replicaId'> | undefined;
+  /** The replica ID of a member's store, or `undefined` if the member is down. */
+  readonly storeOf: (node: NodeId) => number | undefined;
 }
 
 export class MapVoter {
@@ -51,11 +51,9 @@ export class MapVoter {
 
   /** Why this node must not accept a map that recovers the cluster: a member that the map declares lost is alive. */
   objectionTo(proposed: ClusterMap): string | undefined {
-    const { self, identity, handshakeOf, map } = this.#deps;
+    const { storeOf, map } = this.#deps;
     if (proposed.number !== recoveredNumber(map().number)) return undefined;
-    const storeOf = (node: NodeId): number =>
-      (node === self ? identity.replicaId : handshakeOf(node)?.replicaId) ?? 0;
-    const alive = membersOf(proposed).find(({ id }) => proposed.lost.includes(storeOf(id)));
+    const alive = membersOf(proposed).find(({ id }) => proposed.lost.includes(storeOf(id) ?? 0));
     return (
       alive && `${alive.id} is up, and a recovery declares it lost: stop it first, and name it with --lost`
     );

@@ -13,21 +13,18 @@ import { chooseVoters, electorateOf, survivorsOf } from '../../core/cluster-map/
 import { recoveredNumber } from '../../core/cluster-map/recovered-map.ts';
 import { roundsFromOf, votersOf } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
-import type { MemberCalls } from '../member-calls.ts';
+import type { AskMember } from '../member-calls.ts';
 import type { MapKeeper } from './map-keeper.ts';
 import { type MapProposalDependencies, proposeMap } from './map-proposal.ts';
 
 export interface NextMapDependencies {
   readonly env: MapProposalDependencies['env'];
   readonly layout: Pick<ClusterLayout, 'self' | 'map'>;
-  readonly calls: MemberCalls;
+  readonly ask: AskMember;
   readonly keeper: Pick<MapKeeper, 'voter' | 'take'>;
-  /** The replica id of this node's store. */
-  readonly store: number;
-  /** The greeting of another member's present process. `undefined`: it is not up. */
-  readonly handshakeOf: (node: NodeId) => Hello | undefined;
+  /** The replica ID of a member's store, or `undefined` if the member is down. */
+  readonly storeOf: (node: NodeId) => number | undefined;
 }
 
 export type NextMapOutcome =
@@ -58,7 +55,7 @@ export class NextMap {
     lost?: readonly NodeId[],
     level: readonly number[] = [],
   ): Promise<NextMapOutcome> {
-    const { env, layout, calls, keeper } = this.#deps;
+    const { env, layout, ask, keeper } = this.#deps;
     const present = layout.map;
     const { number } = present;
     if (draft.number !== (lost === undefined ? number + 1 : recoveredNumber(number))) {
@@ -76,7 +73,7 @@ export class NextMap {
       ...(voters && { voters }),
       ...(roundsFrom && { roundsFrom }),
     };
-    const outcome = await proposeMap({ env, calls, voter: keeper.voter }, present, next, electorate);
+    const outcome = await proposeMap({ env, ask, voter: keeper.voter }, present, next, electorate);
     if (outcome.kind === 'undecided') return outcome;
     // The deciders are alive after all, and this node has followed one of their maps, which the recovered map would undo. Without
     // this node's vote nobody else can complete the recovery.
@@ -112,7 +109,8 @@ export class NextMap {
    */
   get needsDeciders(): boolean {
     const { map } = this.#deps.layout;
-    const isReplaced = ({ node, store }: VoterEntry): boolean => (this.#storeOf(node) ?? store) !== store;
+    const isReplaced = ({ node, store }: VoterEntry): boolean =>
+      (this.#deps.storeOf(node) ?? store) !== store;
     const { deciders: voters } = map;
     return voters.some(isReplaced) || this.#voterIdsOf(map, voters).length > voters.length;
   }
@@ -124,21 +122,18 @@ export class NextMap {
   }
 
   #votersOf(map: Parameters<typeof votersOf>[0], level: readonly number[]): ReturnType<typeof votersOf> {
-    return votersOf(map, {
-      storeOf: (node) => this.#storeOf(node),
-      isLevel: (store) => level.includes(store),
-    });
+    return votersOf(map, { storeOf: this.#deps.storeOf, isLevel: (store) => level.includes(store) });
   }
 
   /** Sends a map to some members. Resolves with those that now serve by it or by a newer one. */
   async tell(map: ClusterMap, nodes: Iterable<NodeId>): Promise<readonly NodeId[]> {
-    const { layout, calls, keeper } = this.#deps;
+    const { layout, ask, keeper } = this.#deps;
     const text = encodeMap(map);
     const taken: NodeId[] = [];
     const tellOne = async (node: NodeId): Promise<void> => {
       if (node === layout.self.id) return;
-      const response = await calls.tellMap(node, text);
-      const theirs = response.kind === 'answer' ? decodeMap(response.value.map) : undefined;
+      const response = await ask(node, 'tellMap', { map: text });
+      const theirs = response.kind === 'reply' ? decodeMap(response.value.map) : undefined;
       if (theirs === undefined || theirs.number < map.number) return;
       taken.push(node);
       if (theirs.number > layout.map.number) await keeper.take(theirs);
@@ -150,7 +145,7 @@ export class NextMap {
   /** `before`: the former deciders, which may be named again. */
   #voterIdsOf(draft: MapDraft, before: readonly VoterEntry[]): readonly VoterEntry[] {
     const { present, change, lost } = draft;
-    const storeOf = (node: NodeId): number | undefined => this.#storeOf(node);
+    const { storeOf } = this.#deps;
     const chosenFrom = (all: readonly MapMember[]): readonly VoterEntry[] => {
       const members = all.filter(({ id }) => !change?.without?.includes(id));
       return chooseVoters({ members, before, storeOf, lost });
@@ -158,11 +153,6 @@ export class NextMap {
     const chosen = chosenFrom(present.members);
     // If no owner is up, a member that joins or leaves decides. Without deciders the change would never go on.
     return chosen.length > 0 ? chosen : chosenFrom(membersOf(draft));
-  }
-
-  #storeOf(node: NodeId): number | undefined {
-    const { layout, store, handshakeOf } = this.#deps;
-    return node === layout.self.id ? store : handshakeOf(node)?.replicaId;
   }
 }
 

@@ -100,9 +100,9 @@ class WaitToJoin {
       this.#deps.env.timers.after(redialMs, () => this.#dial(address));
     });
     const { self, clusterId = '', softwareVersion, diskFree } = this.#options;
-    const { id: nodeId, host, clientPort, peerPort, httpPort, zone, weight } = self;
-    const at = { nodeId, host, clientPort, peerPort, httpPort, zone, weight };
-    stream.send(WaitRequest.encode({ clusterId, ...at, softwareVersion, diskFree }).finish());
+    stream.send(
+      WaitRequest.encode({ ...self, nodeId: self.id, clusterId, softwareVersion, diskFree }).finish(),
+    );
   }
 
   #heard(frame: Uint8Array): void {

@@ -2,6 +2,7 @@
 
 import { type ClusterMap, encodeMap, type MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId } from '../../core/identity.ts';
+import type { BackgroundService } from '../../env/background-service.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
 
@@ -23,7 +24,7 @@ export interface WaitingNodesDependencies {
 /** More than anybody adds at once. */
 const waitingMax = 256;
 
-export class WaitingNodes {
+export class WaitingNodes implements BackgroundService {
   readonly #layout: WaitingNodesDependencies['layout'];
   readonly #waiting = new Map<FrameStream, WaitingNode | undefined>();
 
@@ -68,8 +69,12 @@ export class WaitingNodes {
     });
   }
 
-  close(): void {
+  stop(): void {
     for (const stream of [...this.#waiting.keys()]) stream.close();
+  }
+
+  close(): void {
+    this.stop();
   }
 
   #rejectionOf({ clusterId, nodeId: id, host }: WaitRequest): string | undefined {

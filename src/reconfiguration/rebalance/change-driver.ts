@@ -9,21 +9,18 @@ import { hasNamesInUse, mapWithFreeNames } from '../../core/cluster-map/deleted-
 import { electorateOf, mayVote } from '../../core/cluster-map/paxos/voters.ts';
 import { hasLinearizableBuckets } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { Env, Timer } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
-import type { AddressRecorder } from '../cluster-map/address-recorder.ts';
+import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
+import type { Env } from '../../env/env.ts';
+import { AddressRecorder, type AddressRecorderDependencies } from '../cluster-map/address-recorder.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
-import type { MemberReports } from '../member-reports.ts';
+import { type AskMember, type MemberLinks, MemberReports } from '../member-calls.ts';
 
-export interface ChangeDriverDependencies {
+export interface ChangeDriverDependencies extends AddressRecorderDependencies {
   readonly env: Pick<Env, 'clock' | 'timers' | 'random'>;
-  readonly layout: Pick<ClusterLayout, 'self' | 'map'>;
+  readonly identity: { readonly replicaId: number };
+  readonly peers: Pick<MemberLinks, 'isUp'>;
   readonly next: NextMap;
-  readonly reports: MemberReports;
-  readonly addresses: AddressRecorder;
-  /** The replica id of this node's store. */
-  readonly store: number;
-  readonly isUp: (node: NodeId) => boolean;
+  readonly ask: AskMember;
   /** This node's disk has failed, or there is a bug. */
   readonly onError: (error: unknown) => void;
 }
@@ -32,49 +29,49 @@ const lookMs = 500;
 /** For each earlier decider that is up, a decider checks this much more rarely. */
 const fallbackMs = 5_000;
 
-export class ChangeDriver {
+export class ChangeDriver implements BackgroundService {
   readonly #deps: ChangeDriverDependencies;
+  readonly #tasks: TaskGroup;
+  readonly #reports: MemberReports;
+  readonly #addresses: AddressRecorder;
   /** Members that have a certain map, and the number of that map. */
   #taken: { readonly number: number; readonly nodes: Set<NodeId> } = { number: 0, nodes: new Set() };
   #lookedMs: number;
-  #timer: Timer | undefined;
-  #closed = false;
 
   constructor(dependencies: ChangeDriverDependencies) {
+    const { env, ask, onError } = dependencies;
     this.#deps = dependencies;
-    this.#lookedMs = dependencies.env.clock.monotonicMs();
+    this.#tasks = new TaskGroup(env.timers, onError);
+    this.#reports = new MemberReports(ask, env.clock);
+    this.#addresses = new AddressRecorder(dependencies);
+    this.#lookedMs = env.clock.monotonicMs();
   }
 
   start(): void {
-    this.#plan();
-  }
-
-  close(): void {
-    this.#closed = true;
-    this.#timer?.cancel();
-  }
-
-  #plan(): void {
-    if (this.#closed) return;
-    const { timers, random } = this.#deps.env;
-    const delayMs = lookMs * (1 + random.fraction() / 2);
-    this.#timer = timers.after(delayMs, () => {
-      this.#lookIfDue()
-        .then(() => (this.#closed ? undefined : this.#deps.addresses.record()))
-        .catch(this.#deps.onError)
-        .finally(() => this.#plan());
+    this.#tasks.after(lookMs * (1 + this.#deps.env.random.fraction() / 2), async (signal) => {
+      try {
+        await this.#lookIfDue();
+        if (!signal.aborted) await this.#addresses.record();
+      } finally {
+        this.start();
+      }
     });
   }
 
+  /** Doesn't wait for a proposal in flight, because unreachable voters could delay the shutdown for seconds. */
+  stop(): void {
+    void this.#tasks.stop();
+  }
+
   async #lookIfDue(): Promise<void> {
-    const { layout, store, isUp, env } = this.#deps;
+    const { layout, identity, peers, env } = this.#deps;
     const { map, self } = layout;
     // Map 1 names no deciders, and no change is under way. But linearizable keys need a map that names their voters.
     const isFirst = map.deciders.length === 0;
     if (isFirst && !hasLinearizableBuckets(map)) return;
-    if (!mayVote(electorateOf(map), self.id, store)) return;
+    if (!mayVote(electorateOf(map), self.id, identity.replicaId)) return;
     const voters = isFirst ? membersOf(map).map(({ id: node }) => ({ node })) : map.deciders;
-    const before = voters.filter(({ node }) => node < self.id && isUp(node)).length;
+    const before = voters.filter(({ node }) => node < self.id && peers.isUp(node)).length;
     const nowMs = env.clock.monotonicMs();
     if (nowMs - this.#lookedMs < before * fallbackMs) return;
     this.#lookedMs = nowMs;
@@ -82,7 +79,8 @@ export class ChangeDriver {
   }
 
   async #look(map: ClusterMap): Promise<void> {
-    const { next, reports, layout } = this.#deps;
+    const { next, layout } = this.#deps;
+    const reports = this.#reports;
     await this.#spread(map);
     if (layout.map !== map) return;
     const level =
@@ -104,7 +102,7 @@ export class ChangeDriver {
 
   /** The stores that hold everything that the other owners of their linearizable keys hold. */
   async #levelStores(map: ClusterMap): Promise<readonly number[]> {
-    const reports = await this.#deps.reports.ask(map);
+    const reports = await this.#reports.ask(map);
     return [...reports.values()]
       .filter(({ number, isLevel: isInSync }) => isInSync && number === map.number)
       .map(({ store }) => store);
@@ -117,7 +115,7 @@ export class ChangeDriver {
     const { self } = this.#deps.layout;
     const missing = membersOf(map)
       .map(({ id }) => id)
-      .filter((id) => id !== self.id && !nodes.has(id) && this.#deps.isUp(id));
+      .filter((id) => id !== self.id && !nodes.has(id) && this.#deps.peers.isUp(id));
     for (const node of await this.#deps.next.tell(map, missing)) nodes.add(node);
   }
 }

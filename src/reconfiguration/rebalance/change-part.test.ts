@@ -1,8 +1,11 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import type { ChangeStep } from '../../core/cluster-map/cluster-map.ts';
+import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId, partitionId } from '../../core/identity.ts';
 import { ownerClass } from '../../core/layout/owner-class.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import { silentLogger } from '../../observe/log.ts';
+import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import { ChangePart, type ChangePartDependencies, type ExchangeEnd } from './change-part.ts';
 
 const nodes = (letters: string) => [...letters].map(nodeId);
@@ -20,13 +23,9 @@ function partOf(self: string, replication = 3) {
     version: 1,
     step: undefined as ChangeStep | undefined,
     onChange: (listener: () => void) => void listeners.push(listener),
-  };
-  const dependencies: ChangePartDependencies = {
-    env,
-    self: nodeId(self),
-    layout,
-    store: () => 7,
-    replications: () => [replication],
+    self: { id: nodeId(self) },
+    map: { present: { members: [] }, change: { without: lost } },
+    classNumbers: [replication],
     changedPartitions: () => {
       const [old, next] = [nodes('abc'), nodes('abd')];
       const isDecided = layout.step === 'tidy';
@@ -34,29 +33,34 @@ function partOf(self: string, replication = 3) {
       if (layout.step === undefined) return [];
       return partitions.map((id) => ({ partition: partitionId(id), present, other }));
     },
-    lost: () => lost,
-    copy: async (missing, counts) => {
+  };
+  const identity = {
+    replicaId: 7,
+    saveHighWater: async () => {},
+    epochs: { raiseFloor: async () => void did.push('raise floor') },
+  };
+  const dependencies: ChangePartDependencies = {
+    env,
+    log: silentLogger(),
+    layout: layout as unknown as ClusterLayout,
+    store: { identity: identity as unknown as IdentityStore, flush: async () => void did.push('flush') },
+    copyPartitions: async ({ missing, counts }) => {
       did.push(`copy ${[...missing].join()}`);
       counts.partitionsDone += missing.size;
       missing.clear();
       return true;
     },
-    compare: async (peer) => {
+    compare: async ({ peer }) => {
       did.push(`compare ${peer}`);
       return ends.get(peer) ?? { kind: 'equal' };
     },
-    hintsLeft: async () => hints.for,
-    flush: async () => void did.push('flush'),
-    drop: async () => {
-      did.push('drop');
-    },
+    hints: { waitsFor: async () => hints.for },
+    lateWrites: { keysFor: () => undefined, forget: () => {} },
+    unownedRecords: { drop: async () => void did.push('drop'), dropMissed: async () => true },
+    droppedBuckets: { upTo: 0, prepare: async () => {} },
     settledEpoch: async () => 77,
     isLevel: () => false,
-    droppedUpTo: () => 0,
     diskFree: () => 1,
-    onError: (error) => {
-      throw error;
-    },
   };
   const part = new ChangePart(dependencies);
   const settle = async (): Promise<void> => {
@@ -86,7 +90,14 @@ function partOf(self: string, replication = 3) {
 
 test('a node that comes copies, then compares itself with the present owners, and again under both', async () => {
   const node = partOf('d');
-  expect(await node.adopt('copy')).toEqual(['copy 5', 'compare a', 'compare b', 'compare c', 'flush']);
+  expect(await node.adopt('copy')).toEqual([
+    'raise floor',
+    'copy 5',
+    'compare a',
+    'compare b',
+    'compare c',
+    'flush',
+  ]);
   expect(node.part.progress).toMatchObject({ number: 2, done: true, partitions: 1, partitionsDone: 1 });
   expect(await node.adopt('both')).toEqual(['compare a', 'compare b', 'compare c', 'flush']);
   expect(node.part.progress.settledEpoch).toBe(0);
@@ -120,7 +131,7 @@ test('a node that stays compares itself under both, and one that goes under tidy
 
 test('a comparison that does not end well is made again, the others are not, and it is said who is waited for', async () => {
   const node = partOf('d');
-  node.ends.set('b', { kind: 'not-yet', why: 'it is away' });
+  node.ends.set('b', { kind: 'failed', message: 'it is away' });
   await node.adopt('both');
   expect(node.part.progress).toMatchObject({ done: false, waitsFor: 'a comparison with b: it is away' });
   expect(node.did.filter((what) => what === 'compare a')).toHaveLength(1);
@@ -142,6 +153,13 @@ test('a plan that takes the place of another has only those partitions copied th
   expect((await node.adopt('copy'))[0]).toBe('copy 5');
 });
 
+test('copies that were dropped after a missed map are made again, under a new epoch floor', async () => {
+  const node = partOf('d');
+  await node.adopt('copy');
+  await node.part.dropObsolete({} as ClusterMap);
+  expect((await node.adopt('copy')).slice(0, 2)).toEqual(['raise floor', 'copy 5']);
+});
+
 test('a partition whose owners are all lost is copied from nobody', async () => {
   const node = partOf('d');
   node.lost.push(...nodes('abc'));
@@ -159,7 +177,7 @@ test('what was done under one map does not count under the next', async () => {
   const node = partOf('d');
   await node.adopt('both');
   expect(node.part.progress.done).toBe(true);
-  node.ends.set('a', { kind: 'not-yet', why: 'it is away' });
+  node.ends.set('a', { kind: 'failed', message: 'it is away' });
   await node.adopt('both');
   expect(node.part.progress.done).toBe(false);
 });

@@ -11,99 +11,119 @@
  *   the key again, after the others have forgotten that it was deleted.
  */
 
-import type { ChangedPartition, ChangeStep } from '../../core/cluster-map/cluster-map.ts';
+import {
+  type CopyPlan,
+  mustCompare,
+  mustRaiseEpochFloor,
+  planCopy,
+} from '../../core/cluster-map/change-duties.ts';
+import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import type { CopyCounts } from '../../core/cluster-map/copy-sources.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
-import { copiesMax } from '../../core/layout/owner-class.ts';
-import type { Env, Timer } from '../../env/env.ts';
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
+import { bucketNameOf } from '../../core/layout/record-key.ts';
+import { Semaphore } from '../../env/async.ts';
+import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
+import type { Env } from '../../env/env.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
-import type { CopyCounts } from './partition-copy.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { Logger } from '../../observe/log.ts';
+import type { DataStore } from '../../storage/data-store.ts';
+import { logFailure } from '../../storage/log-failure.ts';
+import type { DroppedBuckets } from './dropped-buckets.ts';
+import type { LateWrites } from './late-writes.ts';
+import type { CopyPartitions } from './partition-copy.ts';
+import type { UnownedRecords } from './unowned-records.ts';
 
-/** The result of comparing everything that is shared with a peer under one N. */
-export type ExchangeEnd = { readonly kind: 'equal' } | { readonly kind: 'not-yet'; readonly why: string };
+/** An anti-entropy exchange of all keys of one class that this node shares with a peer: see `ExchangeRequest`. */
+interface Exchange {
+  readonly peer: NodeId;
+  readonly ownerClass: OwnerClass;
+  readonly handsOver: boolean;
+  readonly keys: readonly Uint8Array[] | undefined;
+  readonly signal: AbortSignal;
+}
+
+/** See `ExchangeOutcome`. */
+export type ExchangeEnd =
+  | { readonly kind: 'equal' | 'looked' | 'not-ready' | 'stopped' }
+  | { readonly kind: 'failed'; readonly message: string };
 
 export interface ChangePartDependencies {
-  readonly env: Env;
-  readonly self: NodeId;
-  readonly layout: {
-    readonly version: number;
-    readonly step: ChangeStep | undefined;
-    onChange(listener: () => void): void;
-  };
-  readonly store: () => number;
-  /** The different N of the buckets, or their classes: see core/layout/owner-class.ts. */
-  readonly replications: () => readonly number[];
-  readonly changedPartitions: (replication: number) => readonly ChangedPartition[];
-  /** Members that were declared lost in this change. Nobody can compare with them. */
-  readonly lost: () => readonly NodeId[];
-  /** Copies the partitions in `missing`, and removes those that are done. Resolves with whether all are done. */
-  readonly copy: (
-    missing: Set<PartitionId>,
-    counts: CopyCounts,
-    isStopped: () => boolean,
-  ) => Promise<boolean>;
-  readonly compare: (peer: NodeId, replication: number, isStopped: () => boolean) => Promise<ExchangeEnd>;
-  /** A member for which this node keeps hints that must be delivered before the next step. */
-  readonly hintsLeft: (isStopped: () => boolean) => Promise<NodeId | undefined>;
-  /** Brings everything that was merged to stable storage. */
-  readonly flush: () => Promise<void>;
-  /** Drops all records that this node does not own. */
-  readonly drop: (isStopped: () => boolean) => Promise<void>;
+  readonly env: Pick<Env, 'timers'>;
+  readonly log: Logger;
+  readonly layout: ClusterLayout;
+  readonly store: Pick<DataStore, 'identity' | 'flush'>;
+  readonly lateWrites: Pick<LateWrites, 'keysFor' | 'forget'>;
+  readonly unownedRecords: Pick<UnownedRecords, 'drop' | 'dropMissed'>;
+  readonly droppedBuckets: Pick<DroppedBuckets, 'upTo' | 'prepare'>;
+  /** See `HintTransfer`. */
+  readonly hints: { waitsFor(signal: AbortSignal): Promise<NodeId | undefined> };
+  readonly copyPartitions: CopyPartitions;
+  readonly compare: (exchange: Exchange) => Promise<ExchangeEnd>;
   /** The epoch up to which this node's hints contain no write: see `SettledStore`. */
   readonly settledEpoch: () => Promise<number>;
   readonly diskFree: () => number;
-  /** See `DroppedBuckets`. */
-  readonly droppedUpTo: () => number;
   /** Whether this node's store may take the place of a lost one on linearizable keys. */
   readonly isLevel: () => boolean;
-  readonly onError: (error: unknown) => void;
 }
 
 /** What fails is tried again after this. */
 const retryMs = 250;
 
-type Ended = 'done' | 'again';
+const incompleteReasons = {
+  looked: 'some keys have to be repaired by other owners first',
+  'not-ready': 'trees are being read from the disk',
+  stopped: 'it was ended',
+} as const;
 
-export class ChangePart {
+export class ChangePart implements BackgroundService {
   readonly #deps: ChangePartDependencies;
-  readonly #counts: CopyCounts = { partitionsDone: 0, records: 0, bytes: 0 };
+  readonly #tasks: TaskGroup;
+  /** The work under a new map waits until the work under the previous map has ended. */
+  readonly #exclusive = new Semaphore(1);
+  /** Aborted by the next map, or by `stop`. */
+  #underMap = new AbortController();
+  #plan: CopyPlan | undefined;
+  #counts: CopyCounts = { partitionsDone: 0, records: 0, bytes: 0 };
   /** What earlier changes copied. */
   #before = { records: 0, bytes: 0 };
-  /** Partitions that the change brings to this node. */
-  #coming = new Set<PartitionId>();
-  /** Those of them that have not been copied yet. */
-  #missing: Set<PartitionId> | undefined;
-  /** Whether the map asks for copies while `#coming` still belongs to another map. */
-  #isPlanDue = false;
-  /** The comparisons that have ended well under the present map, as `replication peer`. */
+  /** The exchanges that have succeeded under the current map, as `ownerClass peer`. */
   #compared = new Set<string>();
   #waitsFor = '';
   #doneUnder = 0;
   #settledEpoch = 0;
-  #timer: Timer | undefined;
-  #working: Promise<void> | undefined;
-  #stopped = false;
 
   constructor(dependencies: ChangePartDependencies) {
+    const { env, log, layout } = dependencies;
     this.#deps = dependencies;
-    dependencies.layout.onChange(() => this.#mapChanged());
+    this.#tasks = new TaskGroup(env.timers, logFailure(log, 'a membership change'));
+    layout.onChange(() => this.start());
   }
 
-  /** Begins or continues what the map asks for. */
+  /** Begins what the current map asks for. */
   start(): void {
-    this.#mapChanged();
+    const { step } = this.#deps.layout;
+    this.#underMap.abort();
+    this.#underMap = new AbortController();
+    this.#compared = new Set();
+    this.#waitsFor = '';
+    if (step === undefined) this.#plan = undefined;
+    // The work begins later, because clients wait until all listeners of the map have returned.
+    else this.#attemptAfter(0, step, this.#underMap.signal);
   }
 
-  /** Begins nothing more. Resolves when the present work has ended. */
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    this.#timer?.cancel();
-    await this.#working;
+  stop(): Promise<void> {
+    this.#underMap.abort();
+    return this.#tasks.stop();
   }
 
-  /** The copied records were dropped, because they may be out of date. */
-  copyAnew(): void {
-    this.#missing = undefined;
-    this.#coming = new Set();
+  /** Drops the data that this node must not have when it adopts `map`. No calls are served meanwhile. Rejects with EngineError. */
+  async dropObsolete(map: ClusterMap): Promise<void> {
+    this.#underMap.abort();
+    await this.#deps.droppedBuckets.prepare(map);
+    // The records that were already copied are dropped too, because they may be out of date.
+    if (await this.#deps.unownedRecords.dropMissed(map)) this.#plan = undefined;
   }
 
   /** Since the start of this process. */
@@ -113,173 +133,133 @@ export class ChangePart {
   }
 
   get progress(): ChangeProgress {
-    const { layout, store, diskFree, droppedUpTo, isLevel: isInSync } = this.#deps;
-    const { version: number } = layout;
-    const done = layout.step === undefined || this.#doneUnder === number;
-    const { partitionsDone, records, bytes } = this.#counts;
+    const { layout, store, diskFree, droppedBuckets, isLevel } = this.#deps;
+    const done = layout.step === undefined || this.#doneUnder === layout.version;
     return {
-      number,
-      store: store(),
+      ...this.#counts,
+      number: layout.version,
+      store: store.identity.replicaId,
       done,
       waitsFor: done ? '' : this.#waitsFor,
-      partitions: this.#coming.size,
-      partitionsDone,
-      records,
-      bytes,
+      partitions: this.#plan?.incoming.size ?? 0,
       diskFree: diskFree(),
       settledEpoch: done && layout.step === 'tidy' ? this.#settledEpoch : 0,
-      droppedUpTo: droppedUpTo(),
-      ...(isInSync() && { isLevel: true }),
+      droppedUpTo: droppedBuckets.upTo,
+      ...(isLevel() && { isLevel: true }),
     };
   }
 
-  #mapChanged(): void {
-    this.#compared = new Set();
-    this.#waitsFor = '';
-    const { step } = this.#deps.layout;
-    if (step === undefined) {
-      this.#missing = undefined;
-      this.#coming = new Set();
-    }
-    // Done later, because clients wait until everything that follows the map has been told.
-    this.#isPlanDue = step === 'copy';
-    this.#workSoon(0);
+  /** Members that were declared lost in this change. */
+  get #lost(): readonly NodeId[] {
+    return this.#deps.layout.map.change?.without ?? [];
   }
 
-  /** Finds out what to copy. If this plan replaces another one, partitions that were already copied are not copied again. */
-  #planCopy(): void {
-    this.#isPlanDue = false;
-    if (this.#missing === undefined) {
-      this.#before = this.copied;
-      Object.assign(this.#counts, { partitionsDone: 0, records: 0, bytes: 0 });
-    }
-    const missing = this.#missing ?? new Set<PartitionId>();
-    const lost = this.#deps.lost();
-    const coming = new Set<PartitionId>();
-    for (const { partition, present, other } of this.#changed()) {
-      // If all owners of a partition are lost, there is nobody to copy it from.
-      if (this.#comes(present, other) && !present.every((node) => lost.includes(node))) coming.add(partition);
-    }
-    for (const partition of coming) if (!this.#coming.has(partition)) missing.add(partition);
-    for (const partition of missing) if (!coming.has(partition)) missing.delete(partition);
-    this.#missing = missing;
-    this.#coming = coming;
-    this.#counts.partitionsDone = coming.size - missing.size;
-  }
-
-  #workSoon(afterMs: number): void {
-    if (this.#stopped) return;
-    this.#timer?.cancel();
-    this.#timer = this.#deps.env.timers.after(afterMs, () => {
-      if (this.#working !== undefined) {
-        // The copying ends at its next step, because the map has changed.
-        this.#workSoon(retryMs);
-        return;
+  /** Retries until the step is done or `signal` is aborted. */
+  #attemptAfter(delayMs: number, step: ChangeStep, signal: AbortSignal): void {
+    const attempt = async (): Promise<void> => {
+      if (signal.aborted) return;
+      let isDone = false;
+      try {
+        isDone = (await this.#work(step, signal)) && !signal.aborted;
+      } finally {
+        if (isDone) this.#doneUnder = this.#deps.layout.version;
+        else this.#attemptAfter(retryMs, step, signal);
       }
-      const { version } = this.#deps.layout;
-      if (this.#isPlanDue) this.#planCopy();
-      this.#working = this.#work(version)
-        .catch((error: unknown): Ended => {
-          this.#deps.onError(error);
-          return 'again';
-        })
-        .then((ended) => {
-          this.#working = undefined;
-          if (this.#deps.layout.version !== version) this.#workSoon(0);
-          else if (ended === 'done') this.#doneUnder = version;
-          else this.#workSoon(retryMs);
-        });
+    };
+    this.#tasks.after(delayMs, () => this.#exclusive.run(attempt));
+  }
+
+  /** Returns whether this node has done its part of the step. */
+  async #work(step: ChangeStep, signal: AbortSignal): Promise<boolean> {
+    const { hints, unownedRecords, settledEpoch } = this.#deps;
+    if (step === 'copy' && !(await this.#copy(signal))) return false;
+    if (!(await this.#compareAll(step, signal))) return false;
+    const target = await hints.waitsFor(signal);
+    if (target !== undefined) {
+      this.#waitsFor = `handing over the hints that it keeps for ${target}`;
+      return false;
+    }
+    await this.#flush();
+    if (signal.aborted) return false;
+    if (step !== 'tidy') return true;
+    this.#waitsFor = 'dropping what it has handed over';
+    await unownedRecords.drop(signal);
+    // An unsynced removal could be undone by a loss of power.
+    await this.#flush();
+    this.#settledEpoch = await settledEpoch();
+    return true;
+  }
+
+  /** Returns whether all incoming partitions are copied. */
+  async #copy(signal: AbortSignal): Promise<boolean> {
+    const { layout, store, copyPartitions } = this.#deps;
+    const self = layout.self.id;
+    if (this.#plan === undefined) {
+      this.#before = this.copied;
+      this.#counts = { partitionsDone: 0, records: 0, bytes: 0 };
+    }
+    const changed = layout.classNumbers.flatMap((ownerClass) => layout.changedPartitions(ownerClass));
+    const plan = planCopy(self, changed, this.#lost, this.#plan);
+    const { incoming, missing } = plan;
+    this.#plan = plan;
+    this.#counts.partitionsDone = incoming.size - missing.size;
+    if (missing.size === 0) return true;
+    this.#waitsFor = 'copying';
+    if (mustRaiseEpochFloor(plan)) await store.identity.epochs.raiseFloor();
+    plan.isEpochFloorRaised = true;
+    const ownersOf = (partition: PartitionId): readonly (readonly NodeId[])[] =>
+      layout.classNumbers
+        .filter((ownerClass) => layout.isComing(ownerClass, partition, self))
+        .map((ownerClass) => layout.placementFor(ownerClass).homes(partition));
+    const isUrgent = !layout.map.present.members.some(({ id }) => id === self);
+    return await copyPartitions({ missing, counts: this.#counts, ownersOf, isUrgent }, signal);
+  }
+
+  /** Returns whether all exchanges of the step have succeeded. Those that already have under this map aren't repeated. */
+  async #compareAll(step: ChangeStep, signal: AbortSignal): Promise<boolean> {
+    const { layout, compare, lateWrites } = this.#deps;
+    const self = layout.self.id;
+    const handsOver = step === 'tidy';
+    let isComplete = true;
+    for (const ownerClass of layout.classNumbers) {
+      const due = layout
+        .changedPartitions(ownerClass)
+        .filter((each) => mustCompare(self, step, ownerClass, each));
+      const peers = new Set(due.flatMap(({ present }) => present));
+      for (const node of [self, ...this.#lost]) peers.delete(node);
+      for (const peer of peers) {
+        const name = `${ownerClass} ${peer}`;
+        if (this.#compared.has(name)) continue;
+        this.#waitsFor = `a comparison with ${peer}`;
+        const keys = handsOver ? this.#lateKeysFor(peer, ownerClass) : undefined;
+        const end = await compare({ peer, ownerClass, handsOver, keys, signal });
+        // For example, a record is corrupt here, and the other replicas may know more about it.
+        if (end.kind === 'looked') lateWrites.forget();
+        if (signal.aborted) return false;
+        if (end.kind === 'equal') this.#compared.add(name);
+        else {
+          this.#waitsFor = `a comparison with ${peer}: ${end.kind === 'failed' ? end.message : incompleteReasons[end.kind]}`;
+          isComplete = false;
+        }
+      }
+    }
+    return isComplete;
+  }
+
+  /** The keys that a peer may lack in the partitions that this node transfers to it, or `undefined` if it may lack any key. */
+  #lateKeysFor(peer: NodeId, ownerClass: OwnerClass): readonly Uint8Array[] | undefined {
+    const { layout, lateWrites } = this.#deps;
+    return lateWrites.keysFor(peer)?.filter((recordKey) => {
+      if (layout.ownerClassOf(bucketNameOf(recordKey)) !== ownerClass) return false;
+      const replicas = layout.replicasOf(recordKey) ?? [];
+      return replicas.includes(peer) && !replicas.includes(layout.self.id);
     });
   }
 
-  async #work(version: number): Promise<Ended> {
-    const isStopped = (): boolean => this.#stopped || this.#deps.layout.version !== version;
-    switch (this.#deps.layout.step) {
-      case undefined:
-        return 'done';
-      case 'copy': {
-        const missing = this.#missing ?? new Set();
-        if (missing.size > 0) {
-          this.#waitsFor = 'copying';
-          if (!(await this.#deps.copy(missing, this.#counts, isStopped))) return 'again';
-        }
-        return await this.#level(({ present, other }, replication) => {
-          // If the number of copies of a bucket changes, its new trees are first built from the disk. Nobody may have to wait for
-          // that under `both`.
-          const hasNewTrees = replication > copiesMax && other.includes(this.#deps.self);
-          return hasNewTrees || this.#comes(present, other) ? present : [];
-        }, isStopped);
-      }
-      case 'both':
-        return await this.#level(
-          ({ present, other }) => (other.includes(this.#deps.self) ? present : []),
-          isStopped,
-        );
-      case 'tidy': {
-        const ended = await this.#level(
-          ({ present, other }) => (this.#comes(present, other) ? present : []),
-          isStopped,
-        );
-        if (ended === 'again') return ended;
-        this.#waitsFor = 'dropping what it has handed over';
-        await this.#deps.drop(isStopped);
-        // An unsynced removal could be undone by a loss of power.
-        await this.#deps.flush();
-        this.#settledEpoch = await this.#deps.settledEpoch();
-        return isStopped() ? 'again' : 'done';
-      }
-    }
-  }
-
-  /**
-   * Compares with all peers that `peersOf` names for any partition, and waits until hints are delivered. What has ended well
-   * under this map is not repeated.
-   */
-  async #level(
-    peersOf: (changed: ChangedPartition, replication: number) => readonly NodeId[],
-    isStopped: () => boolean,
-  ): Promise<Ended> {
-    const { self, replications, changedPartitions, lost, compare, hintsLeft, flush } = this.#deps;
-    let ended: Ended = 'done';
-    for (const replication of replications()) {
-      const peers = new Set<NodeId>();
-      for (const changed of changedPartitions(replication))
-        for (const peer of peersOf(changed, replication)) peers.add(peer);
-      for (const node of [self, ...lost()]) peers.delete(node);
-      for (const peer of peers) {
-        const name = `${replication} ${peer}`;
-        if (this.#compared.has(name)) continue;
-        this.#waitsFor = `a comparison with ${peer}`;
-        const end = await compare(peer, replication, isStopped);
-        if (isStopped()) return 'again';
-        if (end.kind === 'equal') this.#compared.add(name);
-        else {
-          this.#waitsFor = `a comparison with ${peer}: ${end.why}`;
-          ended = 'again';
-        }
-      }
-    }
-    if (ended === 'again') return ended;
-    const target = await hintsLeft(isStopped);
-    if (target !== undefined) {
-      this.#waitsFor = `handing over the hints that it keeps for ${target}`;
-      return 'again';
-    }
-    await flush();
-    return ended;
-  }
-
-  /**
-   * Whether this node is among the others and not among the present owners. Then the partition comes to it, or under `tidy` it
-   * goes.
-   */
-  #comes(present: readonly NodeId[], other: readonly NodeId[]): boolean {
-    const { self } = this.#deps;
-    return other.includes(self) && !present.includes(self);
-  }
-
-  #changed(): readonly ChangedPartition[] {
-    const { replications, changedPartitions } = this.#deps;
-    return replications().flatMap((replication) => changedPartitions(replication));
+  /** Syncs everything that was merged, and advances the durable watermark so that peers can detect a rollback past this point. */
+  async #flush(): Promise<void> {
+    const { store } = this.#deps;
+    await store.flush();
+    await store.identity.saveHighWater(store.identity.highWaterMicros + 1);
   }
 }

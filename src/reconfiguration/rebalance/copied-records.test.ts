@@ -2,8 +2,7 @@ import { expect, test } from 'vitest';
 import { ComparableReplica } from '../../../test/support/services/comparable-replica.ts';
 import { twoMembers } from '../../../test/support/services/compared-pair.ts';
 import type { PartitionId } from '../../core/identity.ts';
-import { tokenOf } from '../../core/layout/token.ts';
-import { leafOf } from '../../core/repair/merkle-tree.ts';
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { loadHash64 } from '../../env/xxhash.ts';
 import { CopiedRecords, type CopiedRecordsDependencies } from './copied-records.ts';
 
@@ -20,25 +19,22 @@ async function opened() {
   for (const name of names) await former.write(name, 'copied');
   /** How many of the copied records were merged with what there was. */
   let merged = 0;
-  const queue: CopiedRecordsDependencies['queue'] = (recordKey, record, isNew) => {
-    if (!isNew) merged++;
-    return next.records.queueMerge(recordKey, record, {
-      sync: false,
-      restoreCorrupt: true,
-      unread: true,
-      isNew,
-    });
-  };
-  const queueNew: CopiedRecordsDependencies['queueNew'] = (recordKey, record) =>
-    next.records.queueNew(recordKey, record);
-  const treeOf = (partition: PartitionId, recordKey: Uint8Array) => {
-    const tree = next.trees.treesOf(partition)?.[0];
-    return tree && { tree, leaf: leafOf(tokenOf(hash64, recordKey), partitions) };
+  const dependencies: CopiedRecordsDependencies = {
+    layout: { partitions, ownerClassOf: () => next.trees.replications[0] as OwnerClass },
+    keyHash64: hash64,
+    trees: next.trees,
+    records: {
+      queueNew: (recordKey, record) => next.records.queueNew(recordKey, record),
+      queueMerge: (recordKey, record, options) => {
+        if (!options.isNew) merged++;
+        return next.records.queueMerge(recordKey, record, options);
+      },
+    },
   };
   /** Copies everything. `meanwhile` is called after each record. */
   const copy = async (meanwhile = async (): Promise<void> => {}): Promise<void> => {
     for (let id = 0; id < partitions; id++) {
-      const copied = new CopiedRecords({ treeOf, queue, queueNew }, id as PartitionId);
+      const copied = new CopiedRecords(dependencies, id as PartitionId);
       for await (const [key, read] of former.store.entries(id as PartitionId)) {
         if (read.kind === 'found') await copied.store([{ key, record: read.record }]);
         await meanwhile();

@@ -10,24 +10,32 @@ import { allocateBytes } from '../../core/byte-slab.ts';
 import { compareBytes } from '../../core/bytes.ts';
 import type { Queued } from '../../core/coordinator/write-outcome.ts';
 import type { PartitionId } from '../../core/identity.ts';
-import { PartitionTree } from '../../core/repair/merkle-tree.ts';
+import { bucketNameOf } from '../../core/layout/record-key.ts';
+import type { Hash64 } from '../../core/layout/token.ts';
+import { leafOf, PartitionTree } from '../../core/repair/merkle-tree.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 
 export interface CopiedRecordsDependencies {
-  /** The tree that counts the record of a key, and the leaf. `undefined`: the tree does not count all records now. */
-  readonly treeOf: (
-    partition: PartitionId,
-    recordKey: Uint8Array,
-  ) => { readonly tree: PartitionTree; readonly leaf: number } | undefined;
-  /**
-   * Queues a record for a key of which this node has nothing, unsynced. `undefined`: use `queue` instead. Throws and rejects with
-   * EngineError or MalformedError.
-   */
-  readonly queueNew: (recordKey: Uint8Array, record: Uint8Array) => Promise<void> | undefined;
-  /** Queues any record for the disk, unsynced. `isNew`: this node has nothing for its key. Throws and rejects likewise. */
-  readonly queue: (recordKey: Uint8Array, record: Uint8Array, isNew: boolean) => MaybeLater;
+  readonly layout: Pick<ClusterLayout, 'partitions' | 'ownerClassOf'>;
+  readonly keyHash64: Hash64;
+  /** See `ReplicaTrees`. */
+  readonly trees: {
+    readonly replications: readonly number[];
+    treesOf(partition: PartitionId): readonly PartitionTree[] | undefined;
+    rebuild(partition: PartitionId): Promise<void>;
+  };
+  /** See `PlacedRecords`. */
+  readonly records: {
+    queueNew(recordKey: Uint8Array, record: Uint8Array): Promise<void> | undefined;
+    queueMerge(
+      recordKey: Uint8Array,
+      record: Uint8Array,
+      options: typeof mergeOptions & { readonly isNew: boolean },
+    ): Queued<unknown> | Promise<Queued<unknown>>;
+  };
 }
 
-type MaybeLater = Queued<unknown> | Promise<Queued<unknown>>;
+const mergeOptions = { sync: false, restoreCorrupt: true, unread: true } as const;
 
 /** The records of one partition that one owner sends, in order. */
 export class CopiedRecords {
@@ -57,23 +65,33 @@ export class CopiedRecords {
 
   /** Checks the trees and queues the record in one piece. Resolves when the record is stored. */
   #queue(recordKey: Uint8Array, record: Uint8Array): Promise<unknown> | undefined {
-    const { treeOf, queue, queueNew } = this.#deps;
+    const { layout, keyHash64, records } = this.#deps;
     const isNext = this.#last === undefined || compareBytes(this.#last, recordKey) < 0;
     this.#last = recordKey;
-    const counted = isNext ? treeOf(this.#partition, recordKey) : undefined;
-    if (counted === undefined) return storedOf(queue(recordKey, record, false));
-    const { tree, leaf } = counted;
+    const tree = isNext ? this.#treeOf(recordKey) : undefined;
+    if (tree === undefined) return this.#merge(recordKey, record, false);
+    const leaf = leafOf(keyHash64(recordKey), layout.partitions);
     const copied = this.#copied.get(tree) ?? new PartitionTree();
     this.#copied.set(tree, copied);
     const [now, known] = [tree.leaf(leaf), copied.leaf(leaf)];
-    if (now.high !== known.high || now.low !== known.low) return storedOf(queue(recordKey, record, false));
-    const stored = queueNew(recordKey, record) ?? storedOf(queue(recordKey, record, true));
+    if (now.high !== known.high || now.low !== known.low) return this.#merge(recordKey, record, false);
+    const stored = records.queueNew(recordKey, record) ?? this.#merge(recordKey, record, true);
     const then = tree.leaf(leaf);
     copied.toggle(leaf, { high: known.high ^ then.high, low: known.low ^ then.low });
     return stored;
   }
-}
 
-function storedOf(queued: MaybeLater): Promise<unknown> | undefined {
-  return queued instanceof Promise ? queued.then((later) => later.stored) : queued.stored;
+  /** The tree that counts the key, or `undefined` if that tree doesn't count all records at the moment. */
+  #treeOf(recordKey: Uint8Array): PartitionTree | undefined {
+    const { layout, trees } = this.#deps;
+    const ownerClass = layout.ownerClassOf(bucketNameOf(recordKey));
+    return ownerClass === undefined
+      ? undefined
+      : trees.treesOf(this.#partition)?.[trees.replications.indexOf(ownerClass)];
+  }
+
+  #merge(recordKey: Uint8Array, record: Uint8Array, isNew: boolean): Promise<unknown> | undefined {
+    const queued = this.#deps.records.queueMerge(recordKey, record, { ...mergeOptions, isNew });
+    return queued instanceof Promise ? queued.then((later) => later.stored) : queued.stored;
+  }
 }

@@ -2,29 +2,33 @@ import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { CopyPace } from './copy-pace.ts';
 
-const recordsPerTurn = 100;
+const recordsPerTurn = 128;
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 /** The records that are copied in each of some seconds, while clients cause so many calls. A turn takes a millisecond at least. */
 async function copiedBeside(callsPerSecond: readonly number[], isUrgent: boolean): Promise<number[]> {
   const env = new FakeEnv();
-  let [calls, records, isStopped] = [0, 0, false];
-  const dependencies = { env, clientCalls: () => calls, isStopped: () => isStopped };
-  const pace = new CopyPace(dependencies, { keysPerSecond: 10_000, isUrgent });
+  const peers = { clientCallsServed: 0 };
+  const stop = new AbortController();
+  const pace = new CopyPace({ env, peers, keysPerSecond: 10_000 }, { isUrgent }, stop.signal);
+  let records = 0;
   void (async () => {
-    for (; !isStopped; records += recordsPerTurn) await pace.nextTurn(recordsPerTurn);
+    while (!stop.signal.aborted) {
+      const granted = await pace.take(1_000);
+      records += granted;
+    }
   })();
   const copied: number[] = [];
   for (const rate of callsPerSecond) {
     records = 0;
     for (let ms = 0; ms < 1_000; ms++) {
-      calls += rate / 1_000;
+      peers.clientCallsServed += rate / 1_000;
       env.advance(1);
       await tick();
     }
     copied.push(records);
   }
-  isStopped = true;
+  stop.abort();
   return copied;
 }
 
@@ -42,20 +46,21 @@ test('without clients nothing waits, and that leaves no debt for when they come 
   expect(Math.abs(busy - 7_000)).toBeLessThanOrEqual(2 * recordsPerTurn);
 });
 
-test('a long wait ends soon after a stop', async () => {
+test('a stop ends a long wait at once', async () => {
   const env = new FakeEnv();
-  let [isStopped, turns] = [false, 0];
-  const dependencies = { env, clientCalls: () => env.clock.monotonicMs(), isStopped: () => isStopped };
-  const pace = new CopyPace(dependencies, { keysPerSecond: 1, isUrgent: false });
-  const pass = async (): Promise<void> => {
-    env.advance(250);
-    await tick();
-  };
-  for (const _ of [1, 2]) void pace.nextTurn(recordsPerTurn).then(() => turns++);
-  await pass();
-  await pass();
-  expect(turns).toBe(1);
-  isStopped = true;
-  await pass();
-  expect(turns).toBe(2);
+  const stop = new AbortController();
+  const pace = new CopyPace(
+    { env, peers: { clientCallsServed: 0 }, keysPerSecond: 1 },
+    { isUrgent: false },
+    stop.signal,
+  );
+  let hasEnded = false;
+  const taken = pace.take(1).then(() => {
+    hasEnded = true;
+  });
+  env.advance(1);
+  await tick();
+  expect(hasEnded).toBe(false);
+  stop.abort();
+  await taken;
 });

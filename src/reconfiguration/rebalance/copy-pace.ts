@@ -3,22 +3,16 @@
  * and by then clients wait. So a node that sees clients copies at a steady rate.
  */
 
-import { TokenBucket } from '../../core/rate-limit/token-bucket.ts';
+import type { CopyRequest } from '../../core/cluster-map/copy-sources.ts';
+import { yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
+import { RateLimiter } from '../../env/rate-limiter.ts';
 
 export interface CopyPaceDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
-  /** How many calls other nodes have made on behalf of clients since the start. */
-  readonly clientCalls: () => number;
-  /** Called while it waits. True ends the wait. */
-  readonly isStopped: () => boolean;
-}
-
-export interface CopyPaceOptions {
+  readonly peers: { readonly clientCallsServed: number };
   /** See `background.keys_per_second`. */
   readonly keysPerSecond: number;
-  /** Whether the node lacks all of its keys: it joins, or has lost its store. No quorum waits for it then. */
-  readonly isUrgent: boolean;
 }
 
 /** Records a second in units of `keysPerSecond`. With the default, a million records reach a new node in 45 s. */
@@ -27,44 +21,61 @@ const urgentFactor = 2.2;
 const usualFactor = 0.7;
 /** With fewer calls a second the cluster counts as idle. Nodes make some for themselves, such as asking how far a change is. */
 const callsPerSecondIdle = 50;
-/** Calls are counted for this long. A wait also notices within this time that it has ended. */
-const lookMs = 250;
+/** Calls are counted for at least this long. */
+const sampleMs = 250;
+/**
+ * Records that all workers together store in one event-loop iteration. More would delay clients. The node would take that for
+ * load, and slow the copy down to the minimum.
+ */
+const recordsPerTick = 128;
 
 export class CopyPace {
   readonly #deps: CopyPaceDependencies;
-  readonly #tokens: TokenBucket;
-  #look: { readonly atMs: number; readonly calls: number };
+  readonly #limiter: RateLimiter;
+  readonly #signal: AbortSignal;
+  #sample: { readonly atMs: number; readonly calls: number };
   /** True until calls have been counted for the first time. */
   #hasClients = true;
+  #budget = 0;
+  #refilling: Promise<void> | undefined;
 
-  constructor(dependencies: CopyPaceDependencies, { keysPerSecond, isUrgent }: CopyPaceOptions) {
+  constructor(
+    dependencies: CopyPaceDependencies,
+    { isUrgent }: Pick<CopyRequest, 'isUrgent'>,
+    signal: AbortSignal,
+  ) {
+    const { env, peers, keysPerSecond } = dependencies;
     this.#deps = dependencies;
-    const atMs = dependencies.env.clock.monotonicMs();
-    const ratePerSecond = keysPerSecond * (isUrgent ? urgentFactor : usualFactor);
-    this.#tokens = new TokenBucket({ ratePerSecond }, atMs);
-    this.#look = { atMs, calls: dependencies.clientCalls() };
+    this.#limiter = new RateLimiter(env, keysPerSecond * (isUrgent ? urgentFactor : usualFactor));
+    this.#signal = signal;
+    this.#sample = { atMs: env.clock.monotonicMs(), calls: peers.clientCallsServed };
   }
 
-  /** Resolves when so many records may be stored, in a later turn of the event loop. */
-  async nextTurn(records: number): Promise<void> {
-    const { env, isStopped } = this.#deps;
-    await new Promise<void>((resolve) => env.timers.endOfTick(resolve));
-    while (this.#seesClients() && !isStopped()) {
-      const nowMs = env.clock.monotonicMs();
-      const waitMs = this.#tokens.waitMs(nowMs);
-      if (waitMs === 0) return this.#tokens.charge(records, nowMs);
-      await new Promise<void>((resolve) => env.timers.after(Math.min(waitMs, lookMs), resolve));
+  /** Waits until records may be stored, and returns how many of the `wanted` ones. It may return 0 after an abort. */
+  async take(wanted: number): Promise<number> {
+    while (this.#budget === 0 && !this.#signal.aborted) {
+      this.#refilling ??= this.#refill();
+      await this.#refilling;
     }
+    const granted = Math.min(wanted, this.#budget);
+    this.#budget -= granted;
+    return granted;
+  }
+
+  async #refill(): Promise<void> {
+    await yieldToEventLoop(this.#deps.env.timers);
+    if (this.#seesClients()) await this.#limiter.take(recordsPerTick, this.#signal);
+    this.#budget = recordsPerTick;
+    this.#refilling = undefined;
   }
 
   #seesClients(): boolean {
-    const { env, clientCalls } = this.#deps;
-    const atMs = env.clock.monotonicMs();
-    const passedMs = atMs - this.#look.atMs;
-    if (passedMs < lookMs) return this.#hasClients;
-    const calls = clientCalls();
-    this.#hasClients = (1_000 * (calls - this.#look.calls)) / passedMs >= callsPerSecondIdle;
-    this.#look = { atMs, calls };
+    const atMs = this.#deps.env.clock.monotonicMs();
+    const passedMs = atMs - this.#sample.atMs;
+    if (passedMs < sampleMs) return this.#hasClients;
+    const calls = this.#deps.peers.clientCallsServed;
+    this.#hasClients = (1_000 * (calls - this.#sample.calls)) / passedMs >= callsPerSecondIdle;
+    this.#sample = { atMs, calls };
     return this.#hasClients;
   }
 }

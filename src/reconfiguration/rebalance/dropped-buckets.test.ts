@@ -1,6 +1,9 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import type { ClusterMap, DeletedBucket } from '../../core/cluster-map/cluster-map.ts';
+import { unthrottled } from '../../core/rate-limit/throttle.ts';
+import { silentLogger } from '../../observe/log.ts';
+import type { DataStore } from '../../storage/data-store.ts';
 import { DroppedBuckets } from './dropped-buckets.ts';
 
 type Listener = (map: ClusterMap, before: ClusterMap) => void;
@@ -12,23 +15,36 @@ const mapOf = (number: number, deleted?: readonly DeletedBucket[]): ClusterMap =
 function nodeWith(held: number) {
   const env = new FakeEnv();
   const listeners: Listener[] = [];
-  const layout = { map: mapOf(4), onChange: (listener: Listener) => void listeners.push(listener) };
+  const layout = {
+    map: mapOf(4),
+    partitions: 1,
+    onChange: (listener: Listener) => void listeners.push(listener),
+  };
   const node = { held, flushes: 0, dropped: [] as string[] };
+  const store = {
+    records: {
+      async *bucketEntries(_: number, name: string) {
+        node.dropped = [name];
+        while (node.held > 0) yield [Buffer.from(name)];
+      },
+    },
+    hints: { targets: () => new Map() },
+    flush: async () => void node.flushes++,
+  };
   const buckets = new DroppedBuckets({
     env,
+    log: silentLogger(),
     layout,
-    drop: async (names, isStopped) => {
-      if (isStopped()) return 0;
-      node.dropped = [...names];
-      const count = node.held;
-      node.held = 0;
-      return count;
+    store: store as unknown as DataStore,
+    replica: {
+      remove: () => {
+        node.held--;
+        return { kind: 'removed' };
+      },
+      removeCorrupt: () => false,
     },
-    flush: async () => void node.flushes++,
+    throttle: unthrottled,
     writesEndMs: 15_000,
-    onError: (error) => {
-      throw error;
-    },
   });
   const adopt = (map: ClusterMap): void => {
     const before = layout.map;

@@ -3,40 +3,53 @@
  * when all members have reported that they hold nothing of it (core/layout/deleted-buckets.ts).
  */
 
-import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import type { ClusterMap, DeletedBucket } from '../../core/cluster-map/cluster-map.ts';
 import { bucketsToForget, hasNamesInUse } from '../../core/cluster-map/deleted-buckets.ts';
-import type { Env, Timer } from '../../env/env.ts';
+import { type PartitionId, partitionId } from '../../core/identity.ts';
+import { bucketNameOf } from '../../core/layout/record-key.ts';
+import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
+import type { Env } from '../../env/env.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { Logger } from '../../observe/log.ts';
+import type { DataStore } from '../../storage/data-store.ts';
+import { logFailure } from '../../storage/log-failure.ts';
+import type { HintOrder } from '../../storage/stores/hint-format.ts';
 
 export interface DroppedBucketsDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
-  readonly layout: {
-    readonly map: ClusterMap;
-    onChange(listener: (map: ClusterMap, before: ClusterMap) => void): void;
+  readonly log: Logger;
+  readonly layout: Pick<ClusterLayout, 'map' | 'partitions' | 'onChange'>;
+  readonly store: Pick<DataStore, 'records' | 'hints' | 'flush'>;
+  /** See `Replica`. */
+  readonly replica: {
+    remove(place: RecordPlace, mayRemove: () => boolean): { readonly kind: 'removed' | 'absent' | 'kept' };
+    removeCorrupt(place: RecordPlace): boolean;
   };
-  /** Drops all records and hints of these buckets. Resolves with their number. Rejects with EngineError. */
-  readonly drop: (buckets: readonly string[], isStopped: () => boolean) => Promise<number>;
-  /** Brings all removals to stable storage. */
-  readonly flush: () => Promise<void>;
+  readonly throttle: Throttle;
   /** Writes that began before a bucket was deleted may still leave hints for this long. */
   readonly writesEndMs: number;
-  readonly onError: (error: unknown) => void;
 }
+
+type RecordPlace = { readonly recordKey: Uint8Array; readonly partition: PartitionId };
 
 /** If something failed or is left, the next attempt begins after this. */
 const retryMs = 500;
+const keysPerSlice = 256;
+const hintsPerPage = 256;
 
-export class DroppedBuckets {
+export class DroppedBuckets implements BackgroundService {
   readonly #deps: DroppedBucketsDependencies;
+  readonly #tasks: TaskGroup;
   #droppedUpTo = 0;
   /** Monotonic milliseconds when this node learned of the newest deletion. */
   #deletedMs: number;
-  #timer: Timer | undefined;
-  #working: Promise<void> | undefined;
-  #stopped = false;
+  #isWorking = false;
 
   constructor(dependencies: DroppedBucketsDependencies) {
     this.#deps = dependencies;
-    const { env, layout } = dependencies;
+    const { env, log, layout } = dependencies;
+    this.#tasks = new TaskGroup(env.timers, logFailure(log, 'dropping deleted buckets'));
     this.#deletedMs = env.clock.monotonicMs();
     layout.onChange(({ deleted = [] }, before) => {
       if (!deleted.some(({ by }) => by > before.number)) return;
@@ -49,11 +62,8 @@ export class DroppedBuckets {
     this.#workSoon(0);
   }
 
-  /** Begins nothing more. Resolves when the present work has ended. */
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    this.#timer?.cancel();
-    await this.#working;
+  stop(): Promise<void> {
+    return this.#tasks.stop();
   }
 
   /** This node holds nothing of buckets that were deleted by maps up to this number. */
@@ -67,48 +77,85 @@ export class DroppedBuckets {
    * with the same names. Nothing may be written meanwhile.
    */
   async prepare(map: ClusterMap): Promise<void> {
-    const { layout, drop, flush } = this.#deps;
+    const { layout } = this.#deps;
     const isDropped = (name: string): boolean =>
       map.deleted?.some((bucket) => bucket.name === name && bucket.by <= this.#droppedUpTo) === true;
     const names = bucketsToForget(map, layout.map).filter((name) => !isDropped(name));
-    if (names.length === 0) return;
-    // Hints may be on their way to the disk.
-    await flush();
-    // This is completed even if the node is told to stop. Once the newer map is on the disk, nobody would look for these records
-    // again.
-    await drop(names, () => false);
-    await flush();
+    // A shutdown doesn't interrupt this. Once the newer map is on disk, nothing would look for these records again.
+    if (names.length > 0) await this.#drop(names);
   }
 
   #workSoon(afterMs: number): void {
-    if (this.#stopped || this.#working !== undefined) return;
-    this.#timer?.cancel();
-    this.#timer = this.#deps.env.timers.after(afterMs, () => {
-      this.#working = this.#work()
-        .catch((error: unknown) => {
-          this.#deps.onError(error);
-          return false;
-        })
-        .then((isDone) => {
-          this.#working = undefined;
-          if (!isDone) this.#workSoon(retryMs);
-        });
+    if (this.#isWorking) return;
+    this.#isWorking = true;
+    this.#tasks.after(afterMs, async (signal) => {
+      try {
+        await this.#dropDue(signal);
+      } finally {
+        this.#isWorking = false;
+        if (this.#due.length > 0) this.#workSoon(retryMs);
+      }
     });
   }
 
-  /** Resolves with whether nothing is left to do. */
-  async #work(): Promise<boolean> {
-    const { env, layout, drop, flush, writesEndMs } = this.#deps;
-    const due = layout.map.deleted?.filter(({ by, isGone }) => !isGone && by > this.#droppedUpTo) ?? [];
-    if (due.length === 0) return true;
+  get #due(): readonly DeletedBucket[] {
+    return this.#deps.layout.map.deleted?.filter(({ by, isGone }) => !isGone && by > this.#droppedUpTo) ?? [];
+  }
+
+  async #dropDue(signal: AbortSignal): Promise<void> {
+    const { env, writesEndMs } = this.#deps;
+    const due = this.#due;
+    if (due.length === 0) return;
     const names = due.map(({ name }) => name);
     const haveWritesEnded = env.clock.monotonicMs() - this.#deletedMs >= writesEndMs;
-    // The last records may still be on their way to the disk.
-    await flush();
-    const dropped = await drop(names, () => this.#stopped);
-    await flush();
-    if (this.#stopped || dropped > 0 || !haveWritesEnded) return false;
-    this.#droppedUpTo = Math.max(...due.map(({ by }) => by));
-    return false;
+    const dropped = await this.#drop(names, signal);
+    if (!signal.aborted && dropped === 0 && haveWritesEnded)
+      this.#droppedUpTo = Math.max(...due.map(({ by }) => by));
+  }
+
+  /** Durably drops the records and hints of these buckets, and returns their number. Rejects with EngineError. */
+  async #drop(names: readonly string[], signal?: AbortSignal): Promise<number> {
+    const { store } = this.#deps;
+    // The last records and hints may still be on their way to the disk.
+    await store.flush();
+    const dropped = (await this.#dropRecords(names, signal)) + (await this.#dropHints(names));
+    await store.flush();
+    return dropped;
+  }
+
+  /** Records are deleted one by one, because there may be a new bucket with the same name, whose trees count the records. */
+  async #dropRecords(names: readonly string[], signal: AbortSignal | undefined): Promise<number> {
+    const { layout, store, replica, throttle } = this.#deps;
+    let dropped = 0;
+    for (let id = 0; id < layout.partitions; id++) {
+      const partition = partitionId(id);
+      for (const name of names) {
+        for await (const [recordKey] of store.records.bucketEntries(partition, name)) {
+          if (signal?.aborted) return dropped;
+          const place = { recordKey: recordKey.slice(), partition };
+          if (replica.remove(place, () => true).kind === 'kept') replica.removeCorrupt(place);
+          if (++dropped % keysPerSlice === 0) await throttle.take(keysPerSlice, 0);
+        }
+      }
+    }
+    return dropped;
+  }
+
+  async #dropHints(names: readonly string[]): Promise<number> {
+    const { hints } = this.#deps.store;
+    let dropped = 0;
+    for (const target of [...hints.targets().keys()]) {
+      let page: HintOrder[] = [];
+      do {
+        page = await hints.oldest(target, page.at(-1), hintsPerPage);
+        for (const place of page.filter(({ recordKey }) => names.includes(bucketNameOf(recordKey)))) {
+          const hint = await hints.at(target, place);
+          if (hint === undefined) continue;
+          await hints.remove(target, hint.recordKey, hint.record);
+          dropped++;
+        }
+      } while (page.length >= hintsPerPage);
+    }
+    return dropped;
   }
 }

@@ -1,8 +1,11 @@
 import { expect, test } from 'vitest';
+import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import type { CopyCounts } from '../../core/cluster-map/copy-sources.ts';
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
-import { type CopyCounts, copyPartitions, type PartitionCopyDependencies } from './partition-copy.ts';
+import type { CallOf } from '../../peer-link/peer-calls.ts';
+import { PartitionCopy, type PartitionCopyDependencies } from './partition-copy.ts';
 
 const [n1, n2] = [nodeId('n1'), nodeId('n2')];
 const entriesPerResponse = 100;
@@ -14,6 +17,8 @@ class Copying {
   readonly silent = new Set<NodeId>();
   readonly counts: CopyCounts = { partitionsDone: 0, records: 0, bytes: 0 };
   readonly missing: Set<PartitionId>;
+  readonly stop = new AbortController();
+  readonly layout = { partitions: 64, ownerClassOf: () => undefined, version: 2, newest: 2 };
   readonly #records: number;
 
   constructor(partitions: number, records: number) {
@@ -21,36 +26,61 @@ class Copying {
     this.#records = records;
   }
 
-  run(changed: Partial<PartitionCopyDependencies> = {}): Promise<boolean> {
+  /** `onStored` is called for each record. */
+  run(onStored: () => void = () => {}): Promise<boolean> {
+    const { clock, timers } = new FakeEnv();
+    const endOfTick = (run: () => void): void =>
+      void setImmediate(() => {
+        this.mergedInTurns.push(0);
+        run();
+      });
     const dependencies: PartitionCopyDependencies = {
-      prepare: () => Promise.resolve(),
-      readRange: (source, partition, after) => Promise.resolve(this.#read(source, partition, after)),
-      copiedOf: () => ({
-        store: async (entries) => {
-          this.mergedInTurns.push((this.mergedInTurns.pop() ?? 0) + entries.length);
-          for (const { key } of entries) this.stored.add(Buffer.from(key).toString());
+      env: { clock, timers: { ...timers, endOfTick } },
+      layout: this.layout,
+      keyHash64: () => ({ high: 0, low: 0 }),
+      trees: { replications: [], treesOf: () => undefined, rebuild: async () => {} },
+      records: {
+        queueNew: () => undefined,
+        queueMerge: (key) => {
+          onStored();
+          this.mergedInTurns.push((this.mergedInTurns.pop() ?? 0) + 1);
+          this.stored.add(Buffer.from(key).toString());
+          return { outcome: undefined, stored: undefined };
         },
-      }),
-      sourcesOf: () => [n1, n2],
+      },
+      peers: {
+        clientCallsServed: 0,
+        isUp: () => true,
+        latencyMs: () => 1,
+        background: (source) => ({
+          call: (body, _, callback) => {
+            const { partition, after } = body.value as CallOf<'readRange'>;
+            const value = this.#read(source, partition as PartitionId, after);
+            callback(
+              value
+                ? { kind: 'reply', reply: { $case: 'recordRange', value } }
+                : { kind: 'not-sent', reason: 'not-connected' },
+            );
+          },
+        }),
+      },
       throttle: unthrottled,
-      nextTurn: () =>
-        new Promise((resolve) =>
-          setImmediate(() => {
-            this.mergedInTurns.push(0);
-            resolve();
-          }),
-        ),
-      isStopped: () => false,
-      ...changed,
+      keysPerSecond: 1e9,
     };
-    return copyPartitions(dependencies, this.missing, this.counts);
+    const request = {
+      missing: this.missing,
+      counts: this.counts,
+      ownersOf: () => [[n1, n2]],
+      isUrgent: true,
+    };
+    return new PartitionCopy(dependencies, request, this.stop.signal).run();
   }
 
   #read(
     source: NodeId,
     partition: PartitionId,
     after: Uint8Array,
-  ): { readonly entries: readonly RangeEntry[]; readonly more: boolean } | undefined {
+  ): { readonly entries: RangeEntry[]; readonly more: boolean } | undefined {
     if (this.silent.has(source)) return undefined;
     const from = after.length === 0 ? 0 : Number(Buffer.from(after).toString().split('/')[1]) + 1;
     const to = Math.min(this.#records, from + entriesPerResponse);
@@ -76,12 +106,18 @@ test('clients never wait for more than a few records, however many answers come 
   expect(Math.max(...copying.mergedInTurns)).toBeLessThanOrEqual(128);
 });
 
-test('records that wait for their turn are not stored after a stop, and their partition stays missing', async () => {
-  const copying = new Copying(10, 100);
-  expect(await copying.run({ isStopped: () => copying.stored.size > 0 })).toBe(false);
-  expect(copying.stored.size).toBe(100);
-  expect(copying.missing.size).toBe(10);
-});
+test.each([
+  ['a stop', (copying: Copying) => copying.stop.abort()],
+  ['a newer map', (copying: Copying) => void copying.layout.newest++],
+])(
+  'records that wait for their turn are not stored after %s, and their partition stays missing',
+  async (_, end) => {
+    const copying = new Copying(10, 100);
+    expect(await copying.run(() => end(copying))).toBe(false);
+    expect(copying.stored.size).toBe(100);
+    expect(copying.missing.size).toBe(10);
+  },
+);
 
 test('another owner takes the place of one that does not answer, and what none gives stays missing', async () => {
   const copying = new Copying(10, 5);
@@ -96,7 +132,9 @@ test('another owner takes the place of one that does not answer, and what none g
 test('a failure of the disk ends the copying', async () => {
   const copying = new Copying(10, 5);
   await expect(
-    copying.run({ copiedOf: () => ({ store: () => Promise.reject(new Error('the disk')) }) }),
+    copying.run(() => {
+      throw new Error('the disk');
+    }),
   ).rejects.toThrow('the disk');
   expect(copying.missing.size).toBe(10);
 });

@@ -3,104 +3,102 @@
  * because comparisons follow. It only saves them from finding every key one by one.
  */
 
+import { type CopyRequest, copySources } from '../../core/cluster-map/copy-sources.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import { forEachConcurrently } from '../../env/async.ts';
 import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { PeerLink } from '../../peer-link/peer-link.ts';
+import { request } from '../../peer-link/peer-request.ts';
+import { CopiedRecords, type CopiedRecordsDependencies } from './copied-records.ts';
+import { CopyPace, type CopyPaceDependencies } from './copy-pace.ts';
 
-/** The answer to one `readRange`. `undefined`: the node did not answer, or has another map. */
-export type ReadRange = (
-  source: NodeId,
-  partition: PartitionId,
-  after: Uint8Array,
-) => Promise<{ readonly entries: readonly RangeEntry[]; readonly more: boolean } | undefined>;
-
-interface Copied {
-  store(entries: readonly RangeEntry[]): Promise<void>;
-}
-
-export interface PartitionCopyDependencies {
-  readonly readRange: ReadRange;
-  /** Resolves when this node can take records of the partition. */
-  readonly prepare: (partition: PartitionId) => Promise<void>;
-  /** Stores the records of a partition that one owner sends, in their order. `store` rejects with EngineError. */
-  readonly copiedOf: (partition: PartitionId) => Copied;
-  /** Owners of the partition that can be asked, the fastest first. */
-  readonly sourcesOf: (partition: PartitionId) => readonly NodeId[];
+export interface PartitionCopyDependencies extends CopiedRecordsDependencies, CopyPaceDependencies {
+  readonly layout: Pick<ClusterLayout, 'partitions' | 'ownerClassOf' | 'version' | 'newest'>;
+  readonly peers: {
+    readonly clientCallsServed: number;
+    background(node: NodeId): Pick<PeerLink, 'call'>;
+    isUp(node: NodeId): boolean;
+    latencyMs(node: NodeId): number;
+  };
   readonly throttle: Throttle;
-  /** Resolves in a later turn of the event loop, in which so many records may be stored. */
-  readonly nextTurn: (records: number) => Promise<void>;
-  /** Called between steps. True ends the copying early. */
-  readonly isStopped: () => boolean;
 }
 
-export interface CopyCounts {
-  partitionsDone: number;
-  records: number;
-  bytes: number;
-}
+/** Returns whether all partitions are complete. A newer map ends the copy early. Rejects with EngineError. */
+export type CopyPartitions = (request: CopyRequest, signal: AbortSignal) => Promise<boolean>;
 
 /**
- * Partitions that are copied at the same time. Most have few records, so most of the time goes into waiting for the answers of a
+ * Partitions that are copied at the same time. Most have few records, so most of the time goes into waiting for the responses of a
  * distant or busy node.
  */
-const workers = 32;
-/**
- * Records that all lanes together merge in one turn of the event loop. More would delay clients. The node would take that for
- * load, and slow the copying down to the minimum.
- */
-const recordsPerTurn = 128;
+const concurrency = 32;
 /**
  * This many copied records cost as much as one key of a tree that is read. Clusters grow because they are busy, so even the
  * lowest rate of the throttle must not hold up the pace of copy-pace.ts. With this factor that rate is 30,000 records a second.
  */
 const recordsPerToken = 3;
-const nothing = new Uint8Array(0);
+/** Bytes of records in one response. */
+const bytesMax = 64 * 1024;
+const timeoutMs = 10_000;
 
-/**
- * Copies the partitions, and removes those that are done from `missing`, so that it can continue after a failure. `counts` is
- * updated meanwhile. Returns whether all are done. Rejects with EngineError.
- */
-export async function copyPartitions(
-  dependencies: PartitionCopyDependencies,
-  missing: Set<PartitionId>,
-  counts: CopyCounts,
-): Promise<boolean> {
-  const waiting = [...missing];
-  const inTurns = turnsOf(dependencies);
-  const copiedOf = (partition: PartitionId): Copied => inTurns(dependencies.copiedOf(partition));
-  const worker = async (): Promise<void> => {
-    for (;;) {
-      const partition = waiting.shift();
-      if (partition === undefined || dependencies.isStopped()) return;
-      await dependencies.prepare(partition);
-      if (!(await copyPartition({ ...dependencies, copiedOf }, partition, counts))) continue;
+/** One attempt to copy the missing partitions under the current map. */
+export class PartitionCopy {
+  readonly #deps: PartitionCopyDependencies;
+  readonly #request: CopyRequest;
+  readonly #signal: AbortSignal;
+  readonly #mapNumber: number;
+  readonly #pace: CopyPace;
+
+  constructor(dependencies: PartitionCopyDependencies, copyRequest: CopyRequest, signal: AbortSignal) {
+    this.#deps = dependencies;
+    this.#request = copyRequest;
+    this.#signal = signal;
+    this.#mapNumber = dependencies.layout.version;
+    this.#pace = new CopyPace(dependencies, copyRequest, signal);
+  }
+
+  /** See `CopyPartitions`. */
+  async run(): Promise<boolean> {
+    const { missing, counts } = this.#request;
+    await forEachConcurrently([...missing], concurrency, async (partition) => {
+      if (this.#isOver || !(await this.#copy(partition))) return;
       missing.delete(partition);
       counts.partitionsDone++;
-    }
-  };
-  const ended = await Promise.allSettled(Array.from({ length: workers }, worker));
-  for (const end of ended) if (end.status === 'rejected') throw end.reason;
-  return missing.size === 0;
-}
+    });
+    return missing.size === 0;
+  }
 
-async function copyPartition(
-  { readRange, copiedOf, sourcesOf, throttle, isStopped }: PartitionCopyDependencies,
-  partition: PartitionId,
-  counts: CopyCounts,
-): Promise<boolean> {
-  for (const source of sourcesOf(partition)) {
-    const copied = copiedOf(partition);
-    let after: Uint8Array = nothing;
+  /** The copy also ends while a newer map is being stored, because that map may delete the bucket of the records. */
+  get #isOver(): boolean {
+    return this.#signal.aborted || this.#deps.layout.newest !== this.#mapNumber;
+  }
+
+  async #copy(partition: PartitionId): Promise<boolean> {
+    const { trees, peers } = this.#deps;
+    // Building the trees reads the partition. After the copy, that would mean reading all copied records again.
+    if (trees.treesOf(partition) === undefined) await trees.rebuild(partition);
+    // Each source begins at the first key, because it may hold what the previous one lacks.
+    for (const source of copySources(this.#request.ownersOf(partition), peers, partition)) {
+      if (await this.#copyFrom(source, partition)) return true;
+      if (this.#isOver) break;
+    }
+    return false;
+  }
+
+  async #copyFrom(source: NodeId, partition: PartitionId): Promise<boolean> {
+    const { peers, throttle } = this.#deps;
+    const { counts } = this.#request;
+    const copied = new CopiedRecords(this.#deps, partition);
+    let after: Uint8Array = new Uint8Array(0);
     for (;;) {
-      const range = await readRange(source, partition, after);
-      if (isStopped()) return false;
-      // Another owner begins at the start, because it may hold what this one lacks.
-      if (range === undefined) break;
-      const { entries, more } = range;
-      let bytes = 0;
-      for (const { key, record } of entries) bytes += key.length + record.length;
-      await copied.store(entries);
-      if (isStopped()) return false;
+      const range = { partition, after, bytesMax };
+      const outcome = await request(peers.background(source), 'readRange', range, { timeoutMs });
+      if (outcome.kind !== 'reply') return false;
+      const { entries, more } = outcome.value;
+      await this.#store(copied, entries);
+      if (this.#isOver) return false;
+      const bytes = entries.reduce((sum, { key, record }) => sum + key.length + record.length, 0);
       counts.records += entries.length;
       counts.bytes += bytes;
       await throttle.take(entries.length / recordsPerToken, bytes);
@@ -108,31 +106,13 @@ async function copyPartition(
       after = entries.at(-1)?.key ?? after;
     }
   }
-  return false;
-}
 
-/** Lets all lanes together store a few records in each turn of the event loop. */
-function turnsOf({ nextTurn, isStopped }: PartitionCopyDependencies): (copied: Copied) => Copied {
-  let room = 0;
-  let turn: Promise<void> | undefined;
-  const newTurn = (): Promise<void> => {
-    turn ??= nextTurn(recordsPerTurn).then(() => {
-      room = recordsPerTurn;
-      turn = undefined;
-    });
-    return turn;
-  };
-  return (copied) => ({
-    async store(entries) {
-      for (let from = 0; from < entries.length; ) {
-        while (room === 0 && !isStopped()) await newTurn();
-        // The records may have waited for long, and belong to a bucket that is gone.
-        if (isStopped()) return;
-        const until = Math.min(entries.length, from + room);
-        room -= until - from;
-        await copied.store(entries.slice(from, until));
-        from = until;
-      }
-    },
-  });
+  async #store(copied: CopiedRecords, entries: readonly RangeEntry[]): Promise<void> {
+    for (let from = 0; from < entries.length; ) {
+      const until = from + (await this.#pace.take(entries.length - from));
+      if (this.#isOver) return;
+      await copied.store(entries.slice(from, until));
+      from = until;
+    }
+  }
 }

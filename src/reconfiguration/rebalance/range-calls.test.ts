@@ -1,26 +1,37 @@
 import { expect, test } from 'vitest';
-import { nodeId, type PartitionId } from '../../core/identity.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { rangeCalls } from './range-calls.ts';
 
-const names = Array.from({ length: 10 }, (_, at) => `key-${at}`);
+const names = Array.from({ length: 10 }, (_, at) => `${at === 5 ? 'kept' : 'moved'}\0key-${at}`);
 const caller = { node: 'n4', deadlineMs: 0, placedBy: 2 };
 const ask = { partition: 1, after: new Uint8Array(0), bytesMax: 2 ** 20 };
+/** Only the bucket "moved" comes to the caller. */
+const layout = {
+  buckets: new Map([
+    ['kept', {}],
+    ['moved', {}],
+  ]),
+  ownerClassOf: (bucket: string) => (bucket === 'moved' ? 3 : 1),
+  isComing: (ownerClass: number, _: number, node: string) => ownerClass === 3 && node === caller.node,
+} as unknown as ClusterLayout;
 
 test('a range comes in parts, without damaged records and without keys that stay', async () => {
   const { readRange } = rangeCalls({
-    blocks: async function* (_, from) {
-      const entries = names.flatMap((name, at) => {
-        if (Buffer.compare(Buffer.from(name), from) < 0) return [];
-        const read =
-          at === 3
-            ? ({ kind: 'damaged' } as const)
-            : ({ kind: 'found', record: Buffer.from('record') } as const);
-        return [[Buffer.from(name), read] as const];
-      });
-      // Blocks end anywhere.
-      for (let at = 0; at < entries.length; at += 4) yield [{ entries: entries.slice(at, at + 4) }];
+    layout,
+    records: {
+      async *blocksWithin(_, { from }) {
+        const entries = names.flatMap((name, at) => {
+          if (at !== 5 && Buffer.compare(Buffer.from(name), from) < 0) return [];
+          const read =
+            at === 3
+              ? ({ kind: 'damaged' } as const)
+              : ({ kind: 'found', record: Buffer.from('record') } as const);
+          return [[Buffer.from(name), read] as const];
+        });
+        // Blocks end anywhere.
+        for (let at = 0; at < entries.length; at += 4) yield [{ at: 0, entries: entries.slice(at, at + 4) }];
+      },
     },
-    isWanted: (node, key) => node === nodeId('n4') && Buffer.from(key).toString() !== 'key-5',
   });
   const got: string[] = [];
   for (let after = ask.after, more = true; more; ) {
@@ -36,14 +47,16 @@ test('a range comes in parts, without damaged records and without keys that stay
 test('few ranges are read at the same time, and a disk that fails holds up none behind it', async () => {
   let [reading, most] = [0, 0];
   const { readRange } = rangeCalls({
-    blocks: async function* (partition: PartitionId) {
-      most = Math.max(most, ++reading);
-      await new Promise((resolve) => setImmediate(resolve));
-      reading--;
-      if (partition === 1) throw new Error('the disk');
-      yield [{ entries: [[Buffer.from('key'), { kind: 'found', record: Buffer.from('record') }]] }];
+    layout,
+    records: {
+      async *blocksWithin([partition]) {
+        most = Math.max(most, ++reading);
+        await new Promise((resolve) => setImmediate(resolve));
+        reading--;
+        if (partition === 1) throw new Error('the disk');
+        yield [{ at: 0, entries: [[Buffer.from('key'), { kind: 'found', record: Buffer.from('record') }]] }];
+      },
     },
-    isWanted: () => true,
   });
   const responses = await Promise.allSettled(
     Array.from({ length: 20 }, async (_, at) => await readRange({ ...ask, partition: at % 2 }, caller)),

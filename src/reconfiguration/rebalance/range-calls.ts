@@ -1,29 +1,24 @@
 /** Sends the records of a partition to a node that is to hold them. This is the answering side of partition-copy.ts. */
 
+import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
-import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
+import { keyRanges } from '../../core/layout/bucket-ranges.ts';
+import { bucketNameOf } from '../../core/layout/record-key.ts';
+import { Semaphore } from '../../env/async.ts';
+import type { RangeEntry, RecordRange } from '../../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
+import type { RecordStore } from '../../storage/stores/record-store.ts';
 
 export interface RangeCallsDependencies {
-  /**
-   * The records of a partition on the disk, in ascending order of keys, beginning with this key. They come in blocks, because
-   * waiting for each record would cost more than everything else here. Buckets that `node` does not want may be left out. Rejects
-   * with EngineError.
-   */
-  readonly blocks: (
-    partition: PartitionId,
-    from: Uint8Array,
-    node: NodeId,
-  ) => AsyncIterable<readonly { readonly entries: readonly StoredEntry[] }[]>;
-  /** Whether the node gets the key in the change that is under way, or has lost it with its store. */
-  readonly isWanted: (node: NodeId, recordKey: Uint8Array, partition: PartitionId) => boolean;
+  readonly layout: Pick<ClusterLayout, 'map' | 'buckets' | 'ownerClassOf' | 'isComing' | 'placementFor'>;
+  readonly records: Pick<RecordStore, 'blocksWithin'>;
 }
 
-type StoredEntry = readonly [
-  recordKey: Uint8Array,
-  read: { readonly kind: 'found'; readonly record: Uint8Array } | { readonly kind: 'absent' | 'damaged' },
-];
+export type RangeCalls = Required<Pick<PeerCallHandlers, 'readRange'>>;
 
+/** The usual number of records in one response. */
+const recordsPerRange = 256;
 const bytesMax = 4 * 1024 * 1024;
 /**
  * Ranges that are read at the same time. A new owner asks for many at once, and reading all of them together would delay clients.
@@ -31,38 +26,37 @@ const bytesMax = 4 * 1024 * 1024;
 const readsMax = 2;
 
 /** The handler of `readRange`. */
-export function rangeCalls({
-  blocks: blocksOf,
-  isWanted,
-}: RangeCallsDependencies): Required<Pick<PeerCallHandlers, 'readRange'>> {
-  let reads = 0;
-  const waiting: (() => void)[] = [];
-  const inTurn = async <Response>(read: () => Promise<Response>): Promise<Response> => {
-    if (reads === readsMax) await new Promise<void>((resolve) => waiting.push(resolve));
-    else reads++;
-    try {
-      return await read();
-    } finally {
-      const next = waiting.shift();
-      if (next === undefined) reads--;
-      else next();
-    }
+export function rangeCalls({ layout, records }: RangeCallsDependencies): RangeCalls {
+  const reads = new Semaphore(readsMax);
+  /** Whether the node gets these keys in the current change, or has lost them with its store. */
+  const isWanted = (node: NodeId, bucket: string, partition: PartitionId): boolean => {
+    const ownerClass = layout.ownerClassOf(bucket);
+    if (ownerClass === undefined) return false;
+    if (layout.isComing(ownerClass, partition, node)) return true;
+    return (
+      layout.buckets.get(bucket)?.conflictPolicy === 'linearizable' &&
+      isAwaitingVote(layout.map, node) &&
+      layout.placementFor(ownerClass).isReplica(partition, node)
+    );
   };
   const read = async (
-    node: string,
+    node: NodeId,
     partition: PartitionId,
     from: Uint8Array,
     limit: number,
-  ): Promise<{ readonly entries: RangeEntry[]; readonly more: boolean }> => {
+  ): Promise<RecordRange> => {
     const entries: RangeEntry[] = [];
     let bytes = 0;
-    for await (const blocks of blocksOf(partition, from, node as NodeId)) {
-      for (const [key, stored] of blocks.flatMap((block) => block.entries)) {
-        if (bytes >= limit) return { entries, more: true };
-        // A damaged record is repaired by a comparison, which asks all owners.
-        if (stored.kind !== 'found' || !isWanted(node as NodeId, key, partition)) continue;
-        entries.push({ key, record: stored.record });
-        bytes += key.length + stored.record.length;
+    for (const range of keyRanges(layout.buckets.keys(), (name) => isWanted(node, name, partition), from)) {
+      // Waiting for each record would cost more than everything else here, so they come in blocks.
+      for await (const blocks of records.blocksWithin([partition], range, recordsPerRange)) {
+        for (const [key, stored] of blocks.flatMap((block) => block.entries)) {
+          if (bytes >= limit) return { entries, more: true };
+          // A damaged record is repaired by a comparison, which asks all owners.
+          if (stored.kind !== 'found' || !isWanted(node, bucketNameOf(key), partition)) continue;
+          entries.push({ key, record: stored.record });
+          bytes += key.length + stored.record.length;
+        }
       }
     }
     return { entries, more: false };
@@ -74,7 +68,7 @@ export function rangeCalls({
       // disk is read.
       const from = new Uint8Array(after.length === 0 ? 0 : after.length + 1);
       from.set(after);
-      const value = await inTurn(() => read(node, partition as PartitionId, from, limit));
+      const value = await reads.run(() => read(node as NodeId, partition as PartitionId, from, limit));
       return { $case: 'recordRange', value };
     },
   };

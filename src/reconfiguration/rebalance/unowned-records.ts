@@ -1,49 +1,98 @@
-/** Records that this node no longer owns. They were handed over, and are dropped before a change ends. */
+/** Drops the records that this node no longer owns. */
 
-import type { PartitionId } from '../../core/identity.ts';
+import { mustDropBeforeAdopting } from '../../core/cluster-map/change-duties.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { type PartitionId, partitionId } from '../../core/identity.ts';
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
+import { bucketNameOf } from '../../core/layout/record-key.ts';
+import { partitionOf, tokenOf } from '../../core/layout/token.ts';
+import { forEachConcurrently, yieldToEventLoop } from '../../env/async.ts';
+import type { Env } from '../../env/env.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { DataStore } from '../../storage/data-store.ts';
 
 export interface UnownedRecordsDependencies {
-  /** Where there may be such records. */
-  readonly partitions: readonly PartitionId[];
-  /** For each bucket: see `ClusterLayout.classes`. */
-  readonly classes: ReadonlyMap<string, { readonly replication: number }>;
-  /** Whether this node owns the keys of a partition in buckets with this replication. */
-  readonly owns: (replication: number, partition: PartitionId) => boolean;
-  /**
-   * Removes everything that a partition holds of these buckets, which have these replications. `undefined`: of all buckets,
-   * because one range costs less than several. Rejects with EngineError.
-   */
-  readonly clear: (
-    partition: PartitionId,
-    replications: readonly number[],
-    buckets: readonly string[] | undefined,
-  ) => Promise<void>;
+  readonly env: Pick<Env, 'timers'>;
+  readonly layout: ClusterLayout;
+  readonly store: Pick<DataStore, 'records' | 'tombstones' | 'promises' | 'flush'>;
+  readonly trees: {
+    emptied(
+      partition: PartitionId,
+      classes: readonly OwnerClass[],
+      remove: () => Promise<void>,
+    ): Promise<void>;
+  };
+  readonly recordCache: {
+    forget(isGone: (recordKey: Uint8Array) => boolean, pause: () => Promise<void>): Promise<void>;
+  };
 }
 
-/** Partitions that are emptied at the same time, because each has to wait for the disk. */
-const workers = 16;
+type Owns = (ownerClass: OwnerClass, partition: PartitionId) => boolean;
 
-/**
- * Drops the records. Those of deleted buckets are left to dropped-buckets.ts, unless the node owns nothing of their partition.
- * Rejects with EngineError.
- */
-export async function dropUnownedRecords(
-  { partitions, classes, owns, clear }: UnownedRecordsDependencies,
-  isStopped: () => boolean,
-): Promise<void> {
-  const replications = [...new Set([...classes.values()].map(({ replication }) => replication))];
-  const waiting = partitions.values();
-  const worker = async (): Promise<void> => {
-    for (const partition of waiting) {
-      if (isStopped()) return;
-      const foreign = replications.filter((replication) => !owns(replication, partition));
-      if (foreign.length === 0) continue;
-      const names = [...classes].flatMap(([name, { replication }]) =>
-        foreign.includes(replication) ? name : [],
-      );
-      await clear(partition, foreign, foreign.length === replications.length ? undefined : names);
+/** Partitions that are emptied at the same time, because each has to wait for the disk. */
+const concurrency = 16;
+
+export class UnownedRecords {
+  readonly #deps: UnownedRecordsDependencies;
+
+  constructor(dependencies: UnownedRecordsDependencies) {
+    this.#deps = dependencies;
+  }
+
+  /** Drops the records that this node doesn't own under the current map. Rejects with EngineError. */
+  drop(signal: AbortSignal): Promise<void> {
+    const { layout } = this.#deps;
+    const partitions = Array.from({ length: layout.partitions }, (_, id) => partitionId(id));
+    const owns: Owns = (ownerClass, partition) =>
+      layout.placementFor(ownerClass).isReplica(partition, layout.self.id);
+    return this.#drop(partitions, owns, signal);
+  }
+
+  /** Drops what `mustDropBeforeAdopting` requires, and returns whether there was anything. Rejects with EngineError. */
+  async dropMissed(map: ClusterMap): Promise<boolean> {
+    const { layout, store } = this.#deps;
+    if (!mustDropBeforeAdopting(map, layout.version)) return false;
+    const keeps = layout.keepsUnder(map);
+    const held = layout.classNumbers.flatMap((ownerClass) =>
+      layout.heldPartitions(ownerClass, layout.self.id).filter((partition) => !keeps(ownerClass, partition)),
+    );
+    if (held.length === 0) return false;
+    // Records may be on their way to the disk.
+    await store.flush();
+    // A shutdown doesn't interrupt this, because nothing would look for these records again.
+    await this.#drop(new Set(held), keeps);
+    await store.flush();
+    return true;
+  }
+
+  async #drop(partitions: Iterable<PartitionId>, owns: Owns, signal?: AbortSignal): Promise<void> {
+    const { env, layout, store, recordCache } = this.#deps;
+    const isGone = (recordKey: Uint8Array): boolean => {
+      const ownerClass = layout.ownerClassOf(bucketNameOf(recordKey));
+      if (ownerClass === undefined) return false;
+      return !owns(ownerClass, partitionOf(tokenOf(layout.hash64, recordKey), layout.partitions));
+    };
+    await store.tombstones.forget(isGone, signal);
+    await forEachConcurrently(partitions, concurrency, (partition) => this.#clear(partition, owns), signal);
+    // If a later change gives the partition back, it also brings what its owners have promised by then.
+    for (const replication of layout.classNumbers) {
+      for (const partition of store.promises.partitionsOf(replication))
+        if (!owns(replication, partition)) await store.promises.remove({ replication, partition });
     }
-  };
-  const ended = await Promise.allSettled(Array.from({ length: workers }, worker));
-  for (const end of ended) if (end.status === 'rejected') throw end.reason;
+    // The cache must hold only what the disk holds. Otherwise old records would be back if this node came to own their keys again.
+    await recordCache.forget(isGone, () => yieldToEventLoop(env.timers));
+  }
+
+  /** Leaves the records of deleted buckets to `DroppedBuckets`, unless this node owns nothing in the partition. */
+  async #clear(partition: PartitionId, owns: Owns): Promise<void> {
+    const { layout, store, trees } = this.#deps;
+    const unowned = layout.classNumbers.filter((ownerClass) => !owns(ownerClass, partition));
+    if (unowned.length === 0) return;
+    const buckets = [...layout.classes].filter(([, { replication }]) => unowned.includes(replication));
+    await trees.emptied(partition, unowned, async () => {
+      // One range costs less than several.
+      if (buckets.length === layout.classes.size) await store.records.clear(partition);
+      else for (const [name] of buckets) await store.records.clear(partition, name);
+    });
+  }
 }

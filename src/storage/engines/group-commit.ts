@@ -8,6 +8,7 @@
  * their own disk, and resign if `queuedBytes` is too large.
  */
 
+import { yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import { EngineError, type EngineOperation, type KeyRange, type StorageEngine } from '../engine.ts';
 import { engineError } from './engine-failure.ts';
@@ -227,7 +228,7 @@ export class GroupCommit {
 
   /** Resolves when nothing waits any more, whether it was stored or refused. */
   async #idle(): Promise<void> {
-    while (this.#busy) await new Promise<void>((resolve) => this.#env.timers.endOfTick(resolve));
+    while (this.#busy) await yieldToEventLoop(this.#env.timers);
   }
 
   async #writeBatches(): Promise<void> {

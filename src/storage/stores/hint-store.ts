@@ -10,6 +10,7 @@ import { decodeRecord, encodeRecord } from '../../core/causality/record-codec.ts
 import type { NodeId } from '../../core/identity.ts';
 import type { ConflictPolicy } from '../../core/layout/bucket.ts';
 import type { HintOutcome } from '../../core/repair/hint.ts';
+import { yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { StorageEngine } from '../engine.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
@@ -233,8 +234,7 @@ export class HintStore {
     for await (const [key, value] of this.#engine.entries(allHints)) {
       const hint = this.#opened(key, value);
       if (hint !== undefined) yield hint;
-      if (++count % entriesPerTick === 0)
-        await new Promise<void>((resolve) => this.#env.timers.endOfTick(resolve));
+      if (++count % entriesPerTick === 0) await yieldToEventLoop(this.#env.timers);
     }
   }
 
@@ -264,9 +264,7 @@ export class HintStore {
   async countStored(): Promise<void> {
     let count = 0;
     const pause = async (): Promise<void> => {
-      count++;
-      if (count % entriesPerTick === 0)
-        await new Promise<void>((resolve) => this.#env.timers.endOfTick(resolve));
+      if (++count % entriesPerTick === 0) await yieldToEventLoop(this.#env.timers);
     };
     // For each target, a sum over the existing entries minus a sum over the expected ones. 0: they are the same.
     const differences = new Map<NodeId, number>();

@@ -6,8 +6,10 @@
 
 import { assert } from '../../core/assert.ts';
 import { allocateBytes } from '../../core/byte-slab.ts';
+import { mapKeyOf } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import { recordKeysOf } from '../../core/layout/record-key.ts';
+import { yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { EngineError, KeyRange, StorageEngine } from '../engine.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
@@ -134,13 +136,12 @@ export class RecordStore {
 
   /** Removes all records of one bucket from a partition, or those of all buckets: see `removeRange`. Rejects with EngineError. */
   async clear(partition: PartitionId, bucket?: string): Promise<void> {
-    const keys = bucket === undefined ? undefined : recordKeysOf(bucket);
-    const range = {
-      from: keys === undefined ? partitionStart(partition) : engineKeyOf(partition, keys.from),
-      to: keys === undefined ? partitionStart(partition + 1) : engineKeyOf(partition, keys.to),
-    };
+    const range =
+      bucket === undefined
+        ? { from: partitionStart(partition), to: partitionStart(partition + 1) }
+        : bucketRange(partition, bucket);
     await removeRange({ engine: this.#engine, commit: this.#commit }, range);
-    const [from, to] = [nameOf(range.from), nameOf(range.to)];
+    const [from, to] = [mapKeyOf(range.from), mapKeyOf(range.to)];
     for (const name of this.#corruptKeys) if (name >= from && name < to) this.#corruptKeys.delete(name);
   }
 
@@ -151,6 +152,11 @@ export class RecordStore {
   entries(partition: PartitionId, after?: Uint8Array): AsyncIterable<StoredEntry> {
     const from = after === undefined ? partitionStart(partition) : behind(partition, after);
     return this.#walk({ from, to: partitionStart(partition + 1) });
+  }
+
+  /** Like `entries`, but only the records of one bucket. */
+  bucketEntries(partition: PartitionId, bucket: string): AsyncIterable<StoredEntry> {
+    return this.#walk(bucketRange(partition, bucket));
   }
 
   /**
@@ -173,7 +179,7 @@ export class RecordStore {
         at,
         entries: entries.map(([key, value]) => [key.subarray(headerLength), this.#open(key, value)] as const),
       }));
-      await new Promise<void>((resolve) => this.#env.timers.endOfTick(resolve));
+      await yieldToEventLoop(this.#env.timers);
     }
   }
 
@@ -182,10 +188,7 @@ export class RecordStore {
     for await (const [key, value] of this.#engine.entries(range)) {
       if (this.#commit.failure !== undefined) throw this.#commit.failure;
       yield [key.subarray(headerLength), this.#open(key, value)];
-      count++;
-      if (count % entriesPerTick === 0) {
-        await new Promise<void>((resolve) => this.#env.timers.endOfTick(resolve));
-      }
+      if (++count % entriesPerTick === 0) await yieldToEventLoop(this.#env.timers);
     }
   }
 
@@ -202,8 +205,7 @@ export class RecordStore {
     for await (const [key] of this.#engine.entries(range)) {
       if (this.#commit.failure !== undefined) throw this.#commit.failure;
       yield key.subarray(headerLength);
-      if (++count % entriesPerTick === 0)
-        await new Promise<void>((resolve) => this.#env.timers.endOfTick(resolve));
+      if (++count % entriesPerTick === 0) await yieldToEventLoop(this.#env.timers);
     }
   }
 
@@ -216,25 +218,26 @@ export class RecordStore {
 
   async #replaced(engineKey: Uint8Array, written: Promise<void>): Promise<void> {
     await written;
-    this.#corruptKeys.delete(nameOf(engineKey));
+    this.#corruptKeys.delete(mapKeyOf(engineKey));
   }
 
   #open(engineKey: Uint8Array, value: Uint8Array): StoredRead {
     const record = openValue(this.#crc32, engineKey, value);
     if (record !== undefined) {
       // A walk over an earlier state may find the damage after the repair.
-      if (this.#corruptKeys.size > 0) this.#corruptKeys.delete(nameOf(engineKey));
+      if (this.#corruptKeys.size > 0) this.#corruptKeys.delete(mapKeyOf(engineKey));
       return { kind: 'found', record };
     }
     this.#corruptReads++;
-    if (this.#corruptKeys.size < corruptKeysMax) this.#corruptKeys.add(nameOf(engineKey));
+    if (this.#corruptKeys.size < corruptKeysMax) this.#corruptKeys.add(mapKeyOf(engineKey));
     for (const listener of this.#corruptionListeners) listener(engineKey.subarray(headerLength));
     return corrupt;
   }
 }
 
-function nameOf(engineKey: Uint8Array): string {
-  return Buffer.from(engineKey.buffer, engineKey.byteOffset, engineKey.byteLength).toString('latin1');
+function bucketRange(partition: PartitionId, bucket: string): Pick<KeyRange, 'from' | 'to'> {
+  const { from, to } = recordKeysOf(bucket);
+  return { from: engineKeyOf(partition, from), to: engineKeyOf(partition, to) };
 }
 
 function engineKeyOf(partition: PartitionId, recordKey: Uint8Array): Uint8Array {

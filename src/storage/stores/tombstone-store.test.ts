@@ -16,10 +16,7 @@ test('the entries of records that go are forgotten, wherever they lie, and the o
       store.put({ partition: partitionId(at % 7), recordKey, arrivedAtMs: at, digest }),
     ),
   );
-  await store.forget(
-    (recordKey) => Number(Buffer.from(recordKey)) % 3 > 0,
-    () => false,
-  );
+  await store.forget((recordKey) => Number(Buffer.from(recordKey)) % 3 > 0);
   const { entries } = await store.page(undefined, 2_000);
   expect(entries).toHaveLength(400);
   expect(entries.every(({ recordKey }) => Number(Buffer.from(recordKey)) % 3 === 0)).toBe(true);

@@ -98,14 +98,14 @@ export class TombstoneStore {
    * Removes all entries that `isGone` names, in one walk, because most partitions have none. Must be called before their records
    * are removed. Rejects with EngineError.
    */
-  async forget(isGone: (recordKey: Uint8Array) => boolean, isStopped: () => boolean): Promise<void> {
+  async forget(isGone: (recordKey: Uint8Array) => boolean, signal?: AbortSignal): Promise<void> {
     let after: Uint8Array | undefined;
     do {
       const { entries, last } = await this.page(after, entriesPerPage);
       const gone = entries.filter(({ recordKey }) => isGone(recordKey));
       await Promise.all(gone.map(({ recordKey, partition }) => this.remove(partition, recordKey)));
       after = last;
-    } while (after !== undefined && !isStopped());
+    } while (after !== undefined && !signal?.aborted);
   }
 
   /** When the record with this digest arrived. `undefined`: there is no entry for it. Throws EngineError. */

@@ -70,7 +70,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     patches: [
       {
         file: part,
-        was: 'const end = await compare(peer, replication, isStopped);',
+        was: 'const end = await compare({ peer, ownerClass, handsOver, keys, signal });',
         becomes: "const end: ExchangeEnd = { kind: 'equal' };",
       },
     ],
@@ -93,7 +93,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     bug: 'former owners keep what they have handed over',
     repeats: 'Cassandra without nodetool cleanup: what was deleted meanwhile comes back with the ownership',
     profile: 'shrink',
-    patches: [{ file: part, was: 'await this.#deps.drop(isStopped);', becomes: '' }],
+    patches: [{ file: part, was: 'await unownedRecords.drop(signal);', becomes: '' }],
   },
   {
     name: 'early-comparisons-count',
@@ -108,7 +108,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
     repeats: 'found by this simulator',
     profile: 'replace',
     patches: [
-      { file: part, was: 'for (const node of [self, ...lost()])', becomes: 'for (const node of [self])' },
+      { file: part, was: 'for (const node of [self, ...this.#lost])', becomes: 'for (const node of [self])' },
     ],
   },
   {

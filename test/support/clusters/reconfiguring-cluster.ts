@@ -7,6 +7,7 @@ import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { ClusterLayout } from '../../../src/layout/cluster-layout.ts';
+import { silentLogger } from '../../../src/observe/log.ts';
 import type { CallBody, CallOutcome, ReplyBody } from '../../../src/peer-link/peer-calls.ts';
 import type { PeerCallHandler } from '../../../src/peer-link/served-calls.ts';
 import { Reconfiguration } from '../../../src/reconfiguration/reconfiguration.ts';
@@ -73,28 +74,50 @@ export class ReconfiguringCluster {
     );
     await this.settle();
     const identity = await opening;
-    const reconfiguration = new Reconfiguration({
-      highestRound: () => 0,
-      env: this.env,
-      layout,
-      identity,
-      send: (node, call, _, callback) => void this.#send(id, node, call).then(callback),
-      readChange: () => ({ $case: 'changeProgress', value: this.#progressOf(member) }),
-      handshakeOf: (node) => this.#handshakeOf(node),
-      responses: async (node) => this.member(node).responses,
-      lastStoreOf: (node) => this.members.get(node)?.identity.replicaId,
-      // Each member hears at another time how much space a node has left.
-      waiting: () => this.waiting.map((member) => ({ ...member, diskFree: Number(id.slice(1)) })),
-      plans: { publish: (plan) => this.#plans.set(id, plan), plans: () => [...this.#plans.values()] },
-      onFormatRaised: () => {},
-      onError: (error) => {
+    // Each member hears at another time how much space a node has left.
+    const waiting = () => this.waiting.map((member) => ({ ...member, diskFree: Number(id.slice(1)) }));
+    const progress = () => this.#progressOf(member);
+    const log = Object.assign(silentLogger(), {
+      error: ({ error }: { readonly error: unknown }) => {
         throw error;
       },
+    });
+    const reconfiguration: Reconfiguration = new Reconfiguration({
+      env: this.env,
+      log,
+      layout,
+      identity,
+      promises: { highestRound: 0 },
+      peers: {
+        link: (node) => ({
+          connected: true,
+          peer: this.#handshakeOf(node),
+          call: (call, _, callback) => void this.#send(id, node, call).then(callback),
+        }),
+        joiningStream: () => {
+          throw new Error('all links are connected');
+        },
+        isUp: (node) => node === id || this.#handshakeOf(node) !== undefined,
+        recheck: () => {},
+      },
+      gossip: { set: (_, plan) => this.#plans.set(id, plan), get: (node) => this.#plans.get(node) },
+      changePart: {
+        get progress() {
+          return progress();
+        },
+        dropObsolete: async () => {},
+      },
+      waitingNodes: {
+        get list() {
+          return waiting();
+        },
+      },
+      lastStoreOf: (node) => this.members.get(node)?.identity.replicaId,
     });
     const steps: string[] = [];
     layout.onChange((map) => steps.push(map.change?.step ?? 'settled'));
     const release = { softwareVersion: '0.2.0', newestStorageFormat: newestFormat };
-    const member = {
+    const member: ReconfiguringMember = {
       layout,
       identity,
       reconfiguration,
@@ -105,7 +128,7 @@ export class ReconfiguringCluster {
       droppedUpTo: 0,
       release,
     };
-    this.members.get(id)?.reconfiguration.close();
+    this.members.get(id)?.reconfiguration.stop();
     this.members.set(id, member);
     reconfiguration.start();
     return member;
@@ -164,7 +187,9 @@ export class ReconfiguringCluster {
   async #send(from: string, node: NodeId, call: CallBody): Promise<CallOutcome> {
     const [sender, receiver] = [this.member(from), this.members.get(node)];
     const isLinked = membersOf(sender.layout.map).some(({ id }) => id === node);
-    if (!isLinked || !sender.isUp || !receiver?.isUp) return { kind: 'not-sent', reason: 'not-connected' };
+    const isProbe = call.$case === 'tellMap' && call.value.map === '';
+    if (!isLinked || !sender.isUp || !(receiver?.isUp || (receiver?.responses && isProbe)))
+      return { kind: 'not-sent', reason: 'not-connected' };
     const { calls } = receiver.reconfiguration;
     const handler = calls[call.$case as keyof typeof calls] as PeerCallHandler<CallBody['value']>;
     return { kind: 'reply', reply: await handler(call.value, { node: from, placedBy: 0, deadlineMs: 0 }) };

@@ -23,7 +23,7 @@ import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
 import type { MapVote, VoteOnMap } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { MapKeeper } from '../../../src/reconfiguration/cluster-map/map-keeper.ts';
 import { proposeMap } from '../../../src/reconfiguration/cluster-map/map-proposal.ts';
-import type { Response } from '../../../src/reconfiguration/member-calls.ts';
+import type { AskMember } from '../../../src/reconfiguration/member-calls.ts';
 import { SeededRandom } from '../fakes/seeded-random.ts';
 
 /** What can be wrong with a cluster, to see that the judge finds it. */
@@ -223,7 +223,9 @@ export class VotingCluster {
     const keeper = new MapKeeper({
       layout,
       identity,
-      handshakeOf: () => undefined,
+      storeOf: (node) => (node === id ? disk.store : undefined),
+      prepare: () => {},
+      dropObsolete: async () => {},
       onFormatRaised: () => {},
     });
     return { id, disk, writes, process: { keeper, layout } };
@@ -288,7 +290,7 @@ export class VotingCluster {
         random: { fraction: () => 0.5, id53: () => 1 },
       },
       voter: process.keeper.voter,
-      calls: this.#callsOf(process),
+      ask: this.#callsOf(process),
     };
     proposeMap(deps, map, next, electorate)
       .then((outcome) => {
@@ -303,7 +305,7 @@ export class VotingCluster {
 
   #tell(from: Member, to: Member): void {
     if (from.process.layout.map.number === 1) return;
-    void this.#callsOf(from.process).tellMap(to.id, encodeMap(from.process.layout.map));
+    void this.#callsOf(from.process)(to.id, 'tellMap', { map: encodeMap(from.process.layout.map) });
   }
 
   #check(map: ClusterMap): void {
@@ -315,15 +317,14 @@ export class VotingCluster {
 
   // ---- The network
 
-  #callsOf(process: Process): Parameters<typeof proposeMap>[0]['calls'] {
-    return {
-      tellMap: (node, map) =>
-        this.#call(process, node, async (to) => {
-          const reply = await to.keeper.calls().tellMap({ map }, context);
-          return reply.$case === 'toldMap' ? reply.value : undefined;
-        }),
-      voteOnMap: (node, call) => this.#call(process, node, (to) => this.#vote(to, node, call)),
-    };
+  #callsOf(process: Process): AskMember {
+    const ask = (node: NodeId, name: string, call: VoteOnMap): Promise<unknown> =>
+      this.#call(process, node, async (to) => {
+        if (name === 'voteOnMap') return this.#vote(to, node, call);
+        const reply = await to.keeper.calls().tellMap(call, context);
+        return reply.$case === 'toldMap' ? reply.value : undefined;
+      });
+    return ask as AskMember;
   }
 
   async #vote({ keeper, layout }: Process, node: NodeId, call: VoteOnMap): Promise<MapVote | undefined> {
@@ -347,11 +348,11 @@ export class VotingCluster {
     caller: Process,
     node: NodeId,
     ask: (to: Process) => Promise<Reply | undefined>,
-  ): Promise<Response<Reply>> {
+  ): Promise<{ readonly kind: 'reply'; readonly value: Reply } | { readonly kind: 'timed-out' }> {
     return new Promise((resolve) => {
       const response = (value: Reply | undefined): void => {
         if (value === undefined) return;
-        this.#events.push({ process: caller, run: () => resolve({ kind: 'answer', value }) });
+        this.#events.push({ process: caller, run: () => resolve({ kind: 'reply', value }) });
       };
       const query = (): void => {
         ask(this.#memberOf(node).process).then(response, () => {
@@ -361,7 +362,7 @@ export class VotingCluster {
       if (this.#isQuiet || !this.#random.percent(10)) this.#events.push({ process: undefined, run: query });
       this.#waits.push({
         process: caller,
-        run: () => resolve({ kind: 'none', problem: 'did not answer' }),
+        run: () => resolve({ kind: 'timed-out' }),
       });
     });
   }

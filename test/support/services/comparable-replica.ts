@@ -36,6 +36,7 @@ import { GroupCommit } from '../../../src/storage/engines/group-commit.ts';
 import { openMemoryEngine } from '../../../src/storage/engines/memory.ts';
 import { RecordStore } from '../../../src/storage/stores/record-store.ts';
 import { TreeStore } from '../../../src/storage/stores/tree-store.ts';
+import { replicaDefaults } from './replica-defaults.ts';
 
 const hash64 = await loadHash64();
 
@@ -168,6 +169,7 @@ export class ComparableReplica {
     };
     this.#replica = new Replica(
       {
+        ...replicaDefaults,
         records: this.store,
         changes: this.trees,
         cache,
@@ -190,6 +192,9 @@ export class ComparableReplica {
     );
     this.records = new PlacedRecords({
       replica: this.#replica,
+      agreed: { take: () => ({ outcome: 'refused', stored: undefined }) },
+      isCollectable: () => false,
+      isHintOutdated: () => false,
       buckets,
       hash64,
       partitions: options.partitions,

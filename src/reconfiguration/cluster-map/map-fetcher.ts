@@ -1,0 +1,111 @@
+/** Fetches a newer cluster map from a node that has announced one. */
+
+import { softwareVersion } from '../../config/software-version.ts';
+import { type ClusterMap, decodeMap } from '../../core/cluster-map/cluster-map.ts';
+import { encodeAddress, type MemberAddress } from '../../core/cluster-map/member-address.ts';
+import { isOfLostPart } from '../../core/cluster-map/recovered-map.ts';
+import type { NodeId } from '../../core/identity.ts';
+import { mayAdoptMap } from '../../core/membership/stranger-map.ts';
+import type { Env } from '../../env/env.ts';
+import type { FrameStream } from '../../env/network.ts';
+import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import { request } from '../../peer-link/peer-request.ts';
+import type { IdentityStore } from '../../storage/stores/identity-store.ts';
+import type { MemberLinks } from '../member-calls.ts';
+import type { MapKeeper } from './map-keeper.ts';
+
+export interface MapFetcherDependencies {
+  readonly env: Pick<Env, 'timers'>;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'others' | 'isMember'>;
+  readonly identity: Pick<IdentityStore, 'replicaId' | 'openedAtMark'>;
+  readonly peers: MemberLinks;
+  readonly keeper: Pick<MapKeeper, 'take'>;
+  /** The replica ID of the last known store of a member, even if the member is down. */
+  readonly lastStoreOf: (node: NodeId) => number | undefined;
+  readonly onError: (error: unknown) => void;
+}
+
+const fetchTimeoutMs = 3_000;
+/** Shorter, because an operator is waiting for the result. */
+const probeTimeoutMs = 1_000;
+
+export class MapFetcher {
+  readonly #deps: MapFetcherDependencies;
+  /** At most one fetch per source is in flight. */
+  readonly #fetches = new Map<string, Promise<void>>();
+
+  constructor(dependencies: MapFetcherDependencies) {
+    this.#deps = dependencies;
+  }
+
+  /**
+   * Adopts the map of another node if it's newer. Never rejects, even if the node doesn't respond. With `address`, the node doesn't
+   * have to be a member in this node's map.
+   */
+  learnFrom(node: NodeId, address?: MemberAddress): Promise<void> {
+    if (address !== undefined)
+      return this.#learn(`${node} ${encodeAddress(address)}`, () => this.#fetchFromStranger(node, address));
+    if (!this.#deps.layout.isMember(node)) return Promise.resolve();
+    return this.#learn(node, () => this.#fetch(node, fetchTimeoutMs));
+  }
+
+  /** Whether a member responds right now, on a new connection if there is none. */
+  async responds(node: NodeId): Promise<boolean> {
+    return (await this.#fetch(node, probeTimeoutMs)) !== undefined;
+  }
+
+  #learn(source: string, fetch: () => Promise<ClusterMap | undefined>): Promise<void> {
+    const { layout, identity, keeper, onError } = this.#deps;
+    const inFlight = this.#fetches.get(source);
+    if (inFlight !== undefined) return inFlight;
+    const learning = fetch()
+      .then(async (map) => {
+        if (map === undefined || map.number <= layout.map.number) return;
+        if (!isOfLostPart(map, layout.map, identity.replicaId)) await keeper.take(map);
+      })
+      .catch(onError)
+      .finally(() => this.#fetches.delete(source));
+    this.#fetches.set(source, learning);
+    return learning;
+  }
+
+  async #fetch(node: NodeId, timeoutMs: number): Promise<ClusterMap | undefined> {
+    const { peers } = this.#deps;
+    const link = peers.link(node);
+    if (!link.connected) return await this.#fetchAsJoiner(peers.joiningStream(node), timeoutMs);
+    const outcome = await request(link, 'tellMap', { map: '' }, { timeoutMs });
+    return outcome.kind === 'reply' ? decodeMap(outcome.value.map) : undefined;
+  }
+
+  async #fetchFromStranger(node: NodeId, address: MemberAddress): Promise<ClusterMap | undefined> {
+    const { layout, identity, peers, lastStoreOf } = this.#deps;
+    const map = await this.#fetchAsJoiner(peers.joiningStream(node, address), fetchTimeoutMs);
+    const situation = {
+      self: layout.self.id,
+      map: layout.map,
+      isNewStore: identity.openedAtMark === 0,
+      hasMetMember: layout.others.some(({ id }) => lastStoreOf(id) !== undefined),
+      isAnyMemberUp: layout.others.some(({ id }) => peers.isUp(id)),
+    };
+    return map !== undefined && mayAdoptMap(situation, node, map) ? map : undefined;
+  }
+
+  /**
+   * Requests the map as a node that wants to join does, and then closes the stream. Members respond to that even if they reject
+   * this node's handshake, which they do if it has missed a map that no longer names it.
+   */
+  #fetchAsJoiner(stream: FrameStream, timeoutMs: number): Promise<ClusterMap | undefined> {
+    const { self, map } = this.#deps.layout;
+    const { promise, resolve } = Promise.withResolvers<ClusterMap | undefined>();
+    const timer = this.#deps.env.timers.after(timeoutMs, () => resolve(undefined));
+    stream.onFrame((frame) => resolve(decodeMap(WaitResponse.decode(frame).map)));
+    stream.onClose(() => resolve(undefined));
+    const joiner = { ...self, nodeId: self.id, clusterId: map.clusterId, softwareVersion, diskFree: 0 };
+    stream.send(WaitRequest.encode(joiner).finish());
+    return promise.finally(() => {
+      timer.cancel();
+      stream.close();
+    });
+  }
+}
