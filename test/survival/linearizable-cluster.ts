@@ -21,7 +21,7 @@ export const nodeFaults: readonly NodeFault[] = ['kill -9', 'SIGSTOP', 'a cut ca
 const askMs = 5_000;
 const upWithinMs = 120_000;
 const mapWithinMs = 900_000;
-/** One map names the new store, and the next one gives it the vote: see core/layout/voting-stores.ts. */
+/** One map names the new store, and the next one gives it the vote: see core/cluster-map/voting-stores.ts. */
 const mapsUntilVote = 2;
 
 /** Resolves when the bucket can be written. */

@@ -42,7 +42,7 @@ export interface StoredRecordNow {
   readonly record: Uint8Array | undefined;
 }
 
-/** First bytes of engine keys: src/storage/{identity,record,hint}-store.ts. */
+/** First bytes of engine keys: src/storage/stores/{identity,record,hint}-store.ts. */
 export const keyPrefix = { identity: 0x00, record: 0x01, hint: 0x02, hintOrder: 0x03 } as const;
 
 const recordHeaderLength = 3;
