@@ -6,7 +6,8 @@
 import { ArrivalTime } from '../core/arrival-time.ts';
 import { type BackgroundClass, backgroundClasses, type Throttle } from '../core/rate-limit/throttle.ts';
 import { TokenBucket } from '../core/rate-limit/token-bucket.ts';
-import { BackgroundGovernor, type BackgroundShares } from '../core/repair/background-governor.ts';
+import { BackgroundGovernor } from '../core/repair/background-governor.ts';
+import type { BackgroundService } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
 
 export interface BackgroundWorkDependencies {
@@ -49,7 +50,7 @@ const measureMs = 100;
 const readingFactor = 20;
 
 /** The throttles of one node. */
-export class BackgroundWork {
+export class BackgroundWork implements BackgroundService {
   readonly #deps: BackgroundWorkDependencies;
   readonly #options: BackgroundWorkOptions;
   readonly #governor: BackgroundGovernor;
@@ -134,10 +135,6 @@ export class BackgroundWork {
       },
       nowMs,
     );
-    this.#apply(shares);
-  }
-
-  #apply(shares: BackgroundShares): void {
     for (const kind of backgroundClasses) this.#throttles[kind].setShare(shares[kind]);
   }
 }

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import type { VersionedRecord } from '../core/causality/record.ts';
-import { type NodeId, nodeId, replicaId } from '../core/identity.ts';
+import { nodeId, replicaId } from '../core/identity.ts';
 import { closedEpochsFormat } from '../storage/stores/identity-format.ts';
-import { EpochClosing } from './epoch-closing.ts';
+import { EpochClosing, type EpochClosingDependencies } from './epoch-closing.ts';
 
 const peer = nodeId('b');
 const entry = (epoch: number) => ({ replica: replicaId(2), epoch, counter: 1 });
@@ -10,19 +10,24 @@ const record: VersionedRecord = { clock: [entry(1), entry(2), entry(3)], version
 
 /** A node with one peer, whose store has opened epoch 3. */
 class Ground {
-  format = closedEpochsFormat;
-  isChanging = false;
+  readonly layout = {
+    self: { id: nodeId('a') },
+    others: [{ id: peer }],
+    map: { lost: [] },
+    step: undefined as string | undefined,
+  };
+  readonly identity = {
+    epochs: { replica: 1, newest: { epoch: 1 } },
+    running: { now: () => this.nowMs },
+    writtenFormat: closedEpochsFormat,
+  };
   nowMs = 0;
   readonly closing = new EpochClosing(
     {
-      self: nodeId('a'),
-      others: () => [{ id: peer }] satisfies { id: NodeId }[],
-      ownersChange: () => this.isChanging,
-      lost: () => [],
-      ownStore: () => ({ replica: 1, newestEpoch: 1, keepsHints: false }),
-      runningMs: () => this.nowMs,
-      writableFormat: () => this.format,
-    },
+      layout: this.layout,
+      identity: this.identity,
+      hints: { bytes: 0 },
+    } as unknown as EpochClosingDependencies,
     { graceMs: 10, longClock: 3 },
   );
 
@@ -48,13 +53,13 @@ test('old epochs are closed after the comparisons, and not after a new map or a 
   expect(ground.entriesLeft).toBe(3);
   ground.compare();
   expect(ground.entriesLeft).toBe(2);
-  ground.isChanging = true;
+  ground.layout.step = 'copy';
   expect(ground.entriesLeft).toBe(3);
 });
 
 test('a long clock asks for the format in which it could be short, once', () => {
   const ground = new Ground();
-  ground.format = closedEpochsFormat - 1;
+  ground.identity.writtenFormat = closedEpochsFormat - 1;
   let asked = 0;
   ground.closing.onFormatWanted(() => asked++);
   ground.compare();

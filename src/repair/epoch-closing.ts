@@ -8,22 +8,15 @@ import { closeEpochs } from '../core/causality/closed-epochs.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import type { NodeId } from '../core/identity.ts';
 import { CompleteHistory, type ToldStore } from '../core/repair/complete-history.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { HintStore } from '../storage/stores/hint-store.ts';
 import { closedEpochsFormat } from '../storage/stores/identity-format.ts';
+import type { IdentityStore } from '../storage/stores/identity-store.ts';
 
 export interface EpochClosingDependencies {
-  readonly self: NodeId;
-  /** All other members, as they are now. */
-  readonly others: () => readonly { readonly id: NodeId }[];
-  /** Whether keys are getting other owners. Then nothing can be closed. */
-  readonly ownersChange: () => boolean;
-  /** Stores that every member refuses for ever. */
-  readonly lost: () => readonly number[];
-  /** This node's store, as other nodes see it. */
-  readonly ownStore: () => ToldStore;
-  /** Running time of this node's store. */
-  readonly runningMs: () => number;
-  /** The newest storage format that may be written. */
-  readonly writableFormat: () => number;
+  readonly layout: Pick<ClusterLayout, 'self' | 'others' | 'step' | 'map' | 'serving' | 'replicasOf'>;
+  readonly identity: Pick<IdentityStore, 'epochs' | 'running' | 'writtenFormat'>;
+  readonly hints: Pick<HintStore, 'bytes'>;
 }
 
 export interface EpochClosingOptions {
@@ -34,6 +27,9 @@ export interface EpochClosingOptions {
    */
   readonly longClock: number;
 }
+
+/** The default of `EpochClosingOptions.longClock`. A clock with 16 entries adds about 170 bytes to each context. */
+export const longClock = 16;
 
 export class EpochClosing {
   readonly #deps: EpochClosingDependencies;
@@ -60,18 +56,21 @@ export class EpochClosing {
 
   /** What this node tells about its store in a comparison. */
   get ownStore(): ToldStore {
-    return this.#deps.ownStore();
+    const { identity, hints } = this.#deps;
+    const { replica, newest } = identity.epochs;
+    return { replica, newestEpoch: newest.epoch, keepsHints: hints.bytes > 0 };
   }
 
   /** Whether a peer has to be compared with although it shares nothing with this node. */
   waitsFor(peer: NodeId): boolean {
-    return !this.#deps.ownersChange() && this.#history.waitsFor(peer, this.#deps.runningMs());
+    const { layout, identity } = this.#deps;
+    return layout.step === undefined && this.#history.waitsFor(peer, identity.running.now());
   }
 
   /** Everything that is shared with the peer was compared in a round that began at this time. */
   compared(peer: NodeId, startedAtMs: number, store: ToldStore): void {
     // An earlier release does not tell which store it has.
-    if (store.replica === 0 || this.#deps.ownersChange()) return;
+    if (store.replica === 0 || this.#deps.layout.step !== undefined) return;
     this.#history.compared(peer, startedAtMs, store);
     this.#advance();
   }
@@ -84,11 +83,15 @@ export class EpochClosing {
     this.#history = new CompleteHistory(this.#options);
   }
 
-  /**
-   * Whether the clock of an encoded record is long. The second byte is the number of its entries, if there are fewer than 128.
-   */
-  hasLongClock(record: Uint8Array): boolean {
-    return (record[1] as number) >= this.#options.longClock;
+  /** Whether to try closing the epochs of a record that was read from disk. This shortens the clocks of keys that get no writes. */
+  shouldClose(recordKey: Uint8Array, record: Uint8Array): boolean {
+    const { layout } = this.#deps;
+    // The second byte is the number of clock entries, if there are fewer than 128.
+    const isLong = (record[1] as number) >= this.#options.longClock;
+    // While a newer map is being stored, records of deleted buckets are dropped, and nothing may be written.
+    if (!isLong || layout.serving === 0) return false;
+    // Anti-entropy doesn't cover a record that this node doesn't own, such as one that a deleted bucket left behind.
+    return layout.replicasOf(recordKey)?.includes(layout.self.id) === true;
   }
 
   /** Returns the record with a shorter clock, if its own is long and may be shortened now. Otherwise returns the same object. */
@@ -97,12 +100,12 @@ export class EpochClosing {
   }
 
   #shorten(record: VersionedRecord): VersionedRecord {
-    const { writableFormat, others, ownersChange } = this.#deps;
-    if (ownersChange()) return record;
+    const { layout, identity } = this.#deps;
+    if (layout.step !== undefined) return record;
     // Without peers, nobody else triggers the next step.
-    if (others().length === 0) this.#advance();
+    if (layout.others.length === 0) this.#advance();
     const closed = closeEpochs(record, (replica) => this.#history.completeTo(replica));
-    if (closed === record || writableFormat() >= closedEpochsFormat) return closed;
+    if (closed === record || identity.writtenFormat >= closedEpochsFormat) return closed;
     this.wantFormat();
     return record;
   }
@@ -115,10 +118,10 @@ export class EpochClosing {
   }
 
   #advance(): void {
-    const { self, others, lost, ownStore, runningMs } = this.#deps;
-    const { replica, newestEpoch, keepsHints } = ownStore();
-    this.#history.isStoreOf(self, replica, newestEpoch);
-    const peers = others().map(({ id }) => id);
-    this.#history.advance(runningMs(), peers, { keepsHints, lost: lost() });
+    const { layout, identity } = this.#deps;
+    const { replica, newestEpoch, keepsHints } = this.ownStore;
+    this.#history.isStoreOf(layout.self.id, replica, newestEpoch);
+    const peers = layout.others.map(({ id }) => id);
+    this.#history.advance(identity.running.now(), peers, { keepsHints, lost: layout.map.lost });
   }
 }

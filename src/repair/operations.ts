@@ -3,7 +3,10 @@
  * process ends. The work itself is passed in as a function. Here it gets a name, a state, and an end.
  */
 
+import type { Throttle } from '../core/rate-limit/throttle.ts';
+import type { BackgroundService } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';
+import { RateLimiter } from '../env/rate-limiter.ts';
 
 /** The state of an operation. */
 export type OperationState = 'running' | 'done' | 'failed' | 'cancelled';
@@ -38,8 +41,8 @@ const everything: OperationScope = { dryRun: false, bucket: undefined };
 
 /** What the work of an operation can report and ask. */
 export interface OperationRun {
-  /** Whether somebody has cancelled the operation, or the node is stopping. The work should then end soon. */
-  readonly isCancelled: () => boolean;
+  /** Aborted when the operation is canceled or the node stops. */
+  readonly signal: AbortSignal;
   /** Reports the progress. */
   readonly report: (progress: number, detail: string, counters: Readonly<Record<string, number>>) => void;
 }
@@ -52,14 +55,14 @@ export type Started =
 
 interface Operation {
   view: OperationView;
-  cancelled: boolean;
+  readonly controller: AbortController;
   ended: Promise<void>;
 }
 
 /** The most operations that are remembered, including those that run. */
 const rememberedMax = 100;
 
-export class Operations {
+export class Operations implements Pick<BackgroundService, 'stop'> {
   readonly #env: Env;
   readonly #onError: (error: unknown) => void;
   /** In the order of their starts. */
@@ -102,9 +105,10 @@ export class Operations {
         detail: '',
         scope,
       },
-      cancelled: this.#stopped,
+      controller: new AbortController(),
       ended: Promise.resolve(),
     };
+    if (this.#stopped) operation.controller.abort();
     this.#operations.set(id, operation);
     this.#forget();
     operation.ended = this.#execute(operation, work);
@@ -123,29 +127,29 @@ export class Operations {
   /** Asks an operation to stop. It is `cancelled` when it has stopped. `undefined`: there is no such operation. */
   cancel(id: string): OperationView | undefined {
     const operation = this.#operations.get(id);
-    if (operation === undefined) return undefined;
-    if (operation.view.state === 'running') operation.cancelled = true;
-    return operation.view;
+    operation?.controller.abort();
+    return operation?.view;
   }
 
   /** Cancels all, and resolves when they have ended. */
   async stop(): Promise<void> {
     this.#stopped = true;
-    for (const operation of this.#operations.values()) operation.cancelled = true;
+    for (const operation of this.#operations.values()) operation.controller.abort();
     await Promise.all([...this.#operations.values()].map(({ ended }) => ended));
   }
 
   async #execute(operation: Operation, work: (run: OperationRun) => Promise<void>): Promise<void> {
+    const { signal } = operation.controller;
     let state: OperationState = 'done';
     let error: string | undefined;
     try {
       await work({
-        isCancelled: () => operation.cancelled,
+        signal,
         report: (progress, detail, counters) => {
           operation.view = { ...operation.view, progress, detail, counters: { ...counters } };
         },
       });
-      if (operation.cancelled) state = 'cancelled';
+      if (signal.aborted) state = 'cancelled';
     } catch (cause) {
       state = 'failed';
       error = cause instanceof Error ? cause.message : String(cause);
@@ -166,4 +170,21 @@ export class Operations {
       if (view.state !== 'running') this.#operations.delete(id);
     }
   }
+}
+
+/** Adds the rate limit that an operator asked for, if any, to the node's own throttle. `signal` ends the additional wait. */
+export function slowerThrottle(
+  { env, throttle }: { readonly env: Env; readonly throttle: Throttle },
+  unit: 'keys' | 'bytes',
+  ratePerSecond: number | undefined,
+  signal: AbortSignal,
+): Throttle {
+  if (ratePerSecond === undefined) return throttle;
+  const limiter = new RateLimiter(env, ratePerSecond);
+  return {
+    async take(keys, bytes) {
+      await throttle.take(keys, bytes);
+      await limiter.take(unit === 'keys' ? keys : bytes, signal);
+    },
+  };
 }

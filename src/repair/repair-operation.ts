@@ -4,17 +4,17 @@
  */
 
 import type { Throttle } from '../core/rate-limit/throttle.ts';
+import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import type { AntiEntropy } from './anti-entropy/anti-entropy.ts';
 import { type ExchangeCounts, noCounts } from './anti-entropy/exchange-run.ts';
-import type { OperationRun } from './operations.ts';
-import { slowerThrottle } from './slower-throttle.ts';
+import { type OperationRun, slowerThrottle } from './operations.ts';
 
 export interface RepairRequest {
   /** `undefined`: all. */
   readonly bucket: string | undefined;
-  /** The replication of that bucket. Others need not be compared. `undefined`: all. */
-  readonly replication: number | undefined;
+  /** The owner class of that bucket. Other classes are skipped. `undefined`: all. */
+  readonly ownerClass: number | undefined;
   readonly dryRun: boolean;
   /** `undefined`: the same rate as the node's own comparisons. */
   readonly bytesPerSecondMax: number | undefined;
@@ -49,18 +49,16 @@ export async function runRepair(
   request: RepairRequest,
   run: OperationRun,
 ): Promise<void> {
-  const { bucket, replication, dryRun, bytesPerSecondMax } = request;
+  const { bucket, ownerClass, dryRun, bytesPerSecondMax } = request;
+  const { signal } = run;
   const pairs = antiEntropy
     .pairs()
-    .filter((pair) => replication === undefined || pair.replication === replication);
+    .filter((pair) => ownerClass === undefined || pair.replication === ownerClass);
   const partitions = Math.max(
     1,
     pairs.reduce((sum, pair) => sum + pair.partitions, 0),
   );
-  const slowed =
-    bytesPerSecondMax === undefined
-      ? throttle
-      : slowerThrottle(throttle, env, bytesPerSecondMax, (_keys, bytes) => bytes, run.isCancelled);
+  const slowed = slowerThrottle({ env, throttle }, 'bytes', bytesPerSecondMax, signal);
   const skipped = new Set<string>();
   const done: RepairCounters = {
     partitions_compared: 0,
@@ -72,7 +70,7 @@ export async function runRepair(
   };
   let before = 0;
   for (const pair of pairs) {
-    if (run.isCancelled()) return;
+    if (signal.aborted) return;
     const counts = noCounts();
     const report = (): void => {
       const progress = (before + counts.progress * pair.partitions) / partitions;
@@ -82,20 +80,11 @@ export async function runRepair(
     report();
     const timer = env.timers.every(reportMs, report);
     try {
-      const wanted = {
-        peer: pair.peer,
-        replication: pair.replication,
-        bucket,
-        dryRun,
-        isStopped: run.isCancelled,
-        throttle: slowed,
-      };
+      const wanted = { ...pair, bucket, dryRun, signal, throttle: slowed };
       const deadlineMs = env.clock.monotonicMs() + readyWaitMs;
       let outcome = await antiEntropy.compare(wanted, counts);
-      while (outcome.kind === 'not-ready' && env.clock.monotonicMs() < deadlineMs && !run.isCancelled()) {
-        await new Promise<void>((resolve) => {
-          env.timers.after(readyPauseMs, resolve);
-        });
+      while (outcome.kind === 'not-ready' && env.clock.monotonicMs() < deadlineMs && !signal.aborted) {
+        await sleep(env.timers, readyPauseMs, signal);
         outcome = await antiEntropy.compare(wanted, counts);
       }
       if (outcome.kind === 'failed' || outcome.kind === 'not-ready') skipped.add(pair.peer);

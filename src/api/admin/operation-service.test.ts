@@ -12,6 +12,7 @@ import {
 } from '../../../test/support/grpc/client-port.ts';
 import { memoryScans } from '../../../test/support/services/memory-scans.ts';
 import { nodeId } from '../../core/identity.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { descriptors } from '../../gen/descriptors.ts';
@@ -41,10 +42,10 @@ beforeAll(async () => {
   operations = new Operations(env, () => {});
   const peer = nodeId('n2');
   const antiEntropy = {
-    pairs: () => [{ peer, replication: 3, partitions: 8 }],
-    compare: async ({ isStopped }: { readonly isStopped: () => boolean }) => {
+    pairs: () => [{ peer, replication: stableOwnerClass(3), partitions: 8 }],
+    compare: async ({ signal }: { readonly signal?: AbortSignal }) => {
       exchanges++;
-      await until(async () => isStopped());
+      await until(async () => signal?.aborted === true);
       return { kind: 'stopped' } as const;
     },
   };

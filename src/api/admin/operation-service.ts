@@ -5,6 +5,7 @@ import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../../co
 import { OperationError } from '../../core/coordinator/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
+import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import {
   type LongRunning,
@@ -78,9 +79,8 @@ export function operationService(dependencies: OperationServiceDependencies): Se
         return { operations: all.map((view) => operationMessage(view, self)) };
       },
       async cancelOperation({ id }) {
-        const view = operations.cancel(id);
-        if (view === undefined) throw new OperationError({ kind: 'operation-unknown', node: self });
-        return { operation: operationMessage(view, self) };
+        operations.cancel(id);
+        return { operation: operationMessage(found(id), self) };
       },
       async watchOperation({ id }, call) {
         await watch(dependencies, found(id), call);
@@ -106,7 +106,7 @@ function startRepair(
   if (operations.isStopped) throw new OperationError({ kind: 'draining' });
   const request = {
     bucket: bucket?.name,
-    replication: bucket && ownerClassOf(bucket.name),
+    ownerClass: bucket && ownerClassOf(bucket.name),
     dryRun,
     bytesPerSecondMax: bytesPerSecondMax === 0 ? undefined : bytesPerSecondMax,
   };
@@ -156,9 +156,7 @@ async function watch(
   while (seen?.state === 'running' && !call.cancelled) {
     // A node that shuts down does not wait for watches. It ends them, and clients can watch again later.
     if (operations.isStopped) throw new OperationError({ kind: 'draining' });
-    await new Promise<void>((resolve) => {
-      env.timers.after(watchMs, resolve);
-    });
+    await sleep(env.timers, watchMs);
     const now: OperationView | undefined = operations.get(id);
     // A new object means progress, because views are replaced and never modified.
     if (now !== undefined && now !== seen) await call.send({ operation: operationMessage(now, self) });

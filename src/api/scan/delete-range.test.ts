@@ -35,7 +35,7 @@ afterAll(async () => {
 
 /** One deletion. `scan` takes the place of what finds its keys. */
 class Deletion {
-  isCancelled = false;
+  readonly controller = new AbortController();
   scans = 0;
   progress: number[] = [];
   counters: Readonly<Record<string, number>> = {};
@@ -61,7 +61,7 @@ class Deletion {
     };
     const request = StartDeleteRequest.fromPartial({ range, wholeBucket: true });
     await deleteRange(dependencies, deleteRangeOf(request, dependencies), {
-      isCancelled: () => this.isCancelled,
+      signal: this.controller.signal,
       report: (progress, _detail, counters) => {
         this.progress.push(progress);
         this.counters = { ...counters };
@@ -93,7 +93,7 @@ test('a deletion that is cancelled ends where there are no keys, and where too f
   const empty = new Deletion();
   await empty.run({}, async function* () {
     for (let part = 0; part < 9; part++) {
-      empty.isCancelled = part === 2;
+      if (part === 2) empty.controller.abort();
       yield nothing;
     }
     throw new Error('it went on');
@@ -103,7 +103,7 @@ test('a deletion that is cancelled ends where there are no keys, and where too f
   const failing = new Deletion();
   // biome-ignore lint/correctness/useYield: it fails before
   await failing.run({}, async function* () {
-    failing.isCancelled = failing.scans === 3;
+    if (failing.scans === 3) failing.controller.abort();
     throw new Error('too few replicas');
   });
   expect(failing.scans).toBe(3);

@@ -8,13 +8,12 @@ import { grouped, invalid } from '../../core/coordinator/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { fractionDone } from '../../core/scan/key-range.ts';
-import type { Env } from '../../env/env.ts';
+import { sleep } from '../../env/async.ts';
 import { DeleteRequest, type GetResponse } from '../../gen/kindred/v1/kv.ts';
 import type { StartDeleteRequest } from '../../gen/kindred/v1/operation.ts';
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import { microsOfTimestamp } from '../../grpc-server/protobuf-time.ts';
-import type { OperationRun } from '../../repair/operations.ts';
-import { slowerThrottle } from '../../repair/slower-throttle.ts';
+import { type OperationRun, slowerThrottle } from '../../repair/operations.ts';
 import type { FoundKey } from '../../scan/partition-scan.ts';
 import { scanStart } from '../../scan/range-scan.ts';
 import type { ForwardedOperations } from '../key-value/forwarded-operation.ts';
@@ -90,11 +89,7 @@ class RangeDeletion {
     this.#run = run;
     const { node, throttle } = dependencies;
     this.#responses = new ScanResponses(range.bucket, ReadOptions.create({ omitData: true }), node);
-    const { keysPerSecondMax } = range;
-    this.#throttle =
-      keysPerSecondMax === undefined
-        ? throttle
-        : slowerThrottle(throttle, node.env, keysPerSecondMax, (keys) => keys, run.isCancelled);
+    this.#throttle = slowerThrottle({ env: node.env, throttle }, 'keys', range.keysPerSecondMax, run.signal);
   }
 
   async execute(): Promise<void> {
@@ -106,7 +101,7 @@ class RangeDeletion {
         ? linearizable
         : quorumAtLeast(bucket.readLevel, bucket.replication);
     let from = scanStart;
-    for (let attempt = 1; !this.#run.isCancelled(); attempt++) {
+    for (let attempt = 1; !this.#run.signal.aborted; attempt++) {
       try {
         const read = (recordKey: Uint8Array): Promise<GetResponse | undefined> =>
           this.#responses.read(recordKey);
@@ -118,9 +113,9 @@ class RangeDeletion {
           read,
         });
         for await (const { found, next } of keys) {
-          if (this.#run.isCancelled()) return;
+          if (this.#run.signal.aborted) return;
           for (let at = 0; at < found.length; at += deletesMax) {
-            if (this.#run.isCancelled()) return;
+            if (this.#run.signal.aborted) return;
             await Promise.all(found.slice(at, at + deletesMax).map((key) => this.#delete(key)));
           }
           this.#report(next === undefined ? 1 : fractionDone(range, next.partition, scans.partitions));
@@ -130,9 +125,9 @@ class RangeDeletion {
         }
         return;
       } catch (error) {
-        if (this.#run.isCancelled()) return;
+        if (this.#run.signal.aborted) return;
         if (attempt === attemptsMax) throw error;
-        await pause(node.env, retryMs);
+        await sleep(node.env.timers, retryMs, this.#run.signal);
       }
     }
   }
@@ -143,7 +138,7 @@ class RangeDeletion {
     const { dryRun, writtenBefore, bucket } = this.#range;
     if (dryRun) return;
     await this.#throttle.take(1, found.recordKey.length);
-    if (this.#run.isCancelled()) return;
+    if (this.#run.signal.aborted) return;
     const { versions, context } = await this.#responses.of(found);
     const isLater = ({ writtenAt }: GetResponse['versions'][number]): boolean =>
       writtenBefore !== undefined &&
@@ -180,8 +175,4 @@ class RangeDeletion {
     const detail = this.#range.dryRun ? `${grouped(seen)} keys found` : `${grouped(deleted)} keys deleted`;
     this.#run.report(progress, detail, this.#counters);
   }
-}
-
-function pause({ timers }: Env, ms: number): Promise<void> {
-  return new Promise((resolve) => timers.after(ms, resolve));
 }

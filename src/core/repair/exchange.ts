@@ -9,6 +9,9 @@
  */
 
 import { assert } from '../assert.ts';
+import type { ClusterMap } from '../cluster-map/cluster-map.ts';
+import { isAwaitingVote } from '../cluster-map/voting-stores.ts';
+import type { NodeId } from '../identity.ts';
 import { type TreeLevel, treeHashBytes } from './merkle-tree.ts';
 
 /** The shape of the tree that two replicas hold of what they share. */
@@ -148,4 +151,14 @@ export class Exchange {
 function sameHash(a: Uint8Array, b: Uint8Array, offset: number): boolean {
   for (let i = offset; i < offset + treeHashBytes; i++) if (a[i] !== b[i]) return false;
   return true;
+}
+
+/** Whether nodes are gaining partitions. In the cleanup phase, the new replicas already have the history of their partitions. */
+export function isHandingOver({ change }: Pick<ClusterMap, 'change'>): boolean {
+  return change?.step === 'copy' || change?.step === 'both';
+}
+
+/** Whether an exchange must give a node this node's Paxos promises, because that node may vote in its place or alongside it. */
+export function needsPromises(map: Pick<ClusterMap, 'voters' | 'change'>, node: NodeId): boolean {
+  return map.voters !== undefined && (isAwaitingVote(map, node) || isHandingOver(map));
 }

@@ -1,4 +1,65 @@
 /** Hinted hand-off (Dynamo, section 4.6): a node keeps a record for a replica that is unreachable. */
 
+import type { ClusterMap, PartitionOwners } from '../cluster-map/cluster-map.ts';
+import type { NodeId } from '../identity.ts';
+
 /** What became of a hint: it is on the disk of the node that keeps it, or that node has no room, and certainly stored nothing. */
 export type HintOutcome = { readonly kind: 'stored' } | { readonly kind: 'full' };
+
+type ChangingMap = Pick<ClusterMap, 'present' | 'change'>;
+
+/** Whether `self` owns nothing and shuts down after the current membership change. Any hint that it keeps would be lost. */
+export function isLeaving({ present, change }: ChangingMap, self: NodeId): boolean {
+  return change?.step === 'tidy' && !present.members.some(({ id }) => id === self);
+}
+
+/**
+ * The lost members whose hints go to other nodes. In the cleanup phase, a lost member that is still a replica has yet to be
+ * replaced. Its hints count as acknowledged copies, so they wait for the replacement unless this node is leaving.
+ */
+export function lostTargets(map: ChangingMap, self: NodeId): readonly NodeId[] {
+  if (map.change?.step === 'tidy' && !isLeaving(map, self)) return [];
+  return map.change?.without ?? [];
+}
+
+/**
+ * The nodes that may receive a hint for a key. Hints for a lost member go to the other current and future replicas, so that the
+ * write keeps as many copies as were acknowledged to the client.
+ */
+export function hintReceivers(
+  { homes, learners }: PartitionOwners,
+  lost: readonly NodeId[],
+): readonly NodeId[] {
+  if (lost.length === 0) return homes;
+  const surviving = [...homes, ...learners].filter((replica) => !lost.includes(replica));
+  return surviving.length === 0 ? homes : surviving;
+}
+
+/** Whether the current membership change must wait until `self` has replayed its acknowledged hints for a key. */
+export function blocksChange(map: ChangingMap, self: NodeId, { groups, learners }: PartitionOwners): boolean {
+  if (map.change?.step === 'tidy') return isLeaving(map, self);
+  return groups.length > 1 || learners.length > 0;
+}
+
+/** Durable watermarks of the store that receives a hint. */
+export interface HintMarks {
+  /** The newest watermark that the sender knew when it stored the hint, or 0 if it knew none. */
+  readonly receiverMark: number;
+  /** A hint from before this watermark may be older than tombstones that the store has collected in the key's partition. */
+  readonly collectedMark: number;
+  /** The watermark at which the store was created. */
+  readonly bornMark: number;
+}
+
+/**
+ * Whether a store must reject a hint, because it might bring back a deleted value. `outlivesCollected` says whether the hint is
+ * provably newer than all collected tombstones. It decodes the record, so it's called only if the watermarks don't decide.
+ */
+export function isHintOutdated(
+  { receiverMark, collectedMark, bornMark }: HintMarks,
+  outlivesCollected: () => boolean,
+): boolean {
+  if (receiverMark < collectedMark && !outlivesCollected()) return true;
+  // The hint was meant for the node's previous store. Anti-entropy fills the new one.
+  return receiverMark !== 0 && receiverMark < bornMark;
+}

@@ -2,18 +2,15 @@ import { expect, test } from 'vitest';
 import { until } from '../../../test/support/clusters/real-cluster.ts';
 import { bucketOf, ComparableReplica } from '../../../test/support/services/comparable-replica.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { Env } from '../../env/env.ts';
 import { systemEnv } from '../../env/system-env.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import { createLogger } from '../../observe/log.ts';
 import { Operations, type OperationView } from '../operations.ts';
 import { type RepairRequest, runRepair } from '../repair-operation.ts';
-import {
-  AntiEntropy,
-  type AntiEntropyDependencies,
-  type ComparedPeer,
-  type EndedExchange,
-} from './anti-entropy.ts';
-import { noCounts } from './exchange-run.ts';
+import { AntiEntropy, type EndedExchange } from './anti-entropy.ts';
 
 const members = ['a', 'b', 'c', 'd'];
 const options = { members, partitions: 16, buckets: [bucketOf('default', 4), bucketOf('two', 2)] };
@@ -22,10 +19,12 @@ interface Cluster {
   readonly a: ComparableReplica;
   readonly others: readonly ComparableReplica[];
   readonly down: Set<string>;
-  readonly compared: ComparedPeer[];
+  readonly compared: { readonly peer: string; readonly outcome: string }[];
   readonly ended: EndedExchange[];
   readonly errors: unknown[];
-  make(intervalMs: number, different?: Partial<AntiEntropyDependencies>): AntiEntropy;
+  make(intervalMs: number, enabled?: boolean): AntiEntropy;
+  /** Adopts a map with these peers. */
+  setPeers(...peers: NodeId[]): void;
 }
 
 async function cluster(env: Env = systemEnv()): Promise<Cluster> {
@@ -34,10 +33,21 @@ async function cluster(env: Env = systemEnv()): Promise<Cluster> {
     ['b', 'c', 'd'].map((id) => ComparableReplica.open(id, { ...options, env })),
   );
   const down = new Set<string>();
-  const compared: ComparedPeer[] = [];
+  const compared: Cluster['compared'] = [];
   const ended: EndedExchange[] = [];
   const errors: unknown[] = [];
   let startMs = 0;
+  const deps = a.comparing(...others);
+  const listeners: (() => void)[] = [];
+  const layout = Object.assign(deps.layout, {
+    others: others.map(({ id }) => ({ id })),
+    classNumbers: [2, 4].map(stableOwnerClass),
+    onChange: (listener: () => void) => listeners.push(listener),
+  });
+  const log = createLogger(
+    { level: 'error', format: 'json' },
+    { node: 'a', target: { write: (line) => errors.push(line) } },
+  );
   return {
     a,
     others,
@@ -45,23 +55,28 @@ async function cluster(env: Env = systemEnv()): Promise<Cluster> {
     compared,
     ended,
     errors,
-    make: (intervalMs, different) =>
+    setPeers: (...peers) => {
+      layout.others = peers.map((id) => ({ id }));
+      for (const listener of listeners) listener();
+    },
+    make: (intervalMs, enabled = true) =>
       new AntiEntropy(
         {
-          ...a.comparing(...others),
-          trees: a.trees,
-          peers: () => others.map(({ id }) => id),
-          mayCompare: (peer: NodeId) => !down.has(peer),
+          ...deps,
+          log,
+          metrics: { cluster: { compared: (peer, outcome) => compared.push({ peer, outcome }) } },
+          layout: layout as unknown as ClusterLayout,
+          peers: { ...deps.peers, isUp: (peer) => !down.has(peer), liveness: { onChange: () => {} } },
+          storeRebuild: { isCopying: false },
+          tombstones: { ...deps.tombstones, exchangeStart: () => ++startMs },
+          closing: { waitsFor: () => true, compared: () => {} },
+          exchanges: { told: () => {} },
+          storeCatchUp: { compared: () => {} },
+          running: { now: () => startMs },
           throttle: unthrottled,
-          startMs: () => ++startMs,
           onEqual: (one) => ended.push(one),
-          isStoreWanted: () => true,
-          onLevel: () => {},
-          onCompared: (one) => compared.push(one),
-          onError: (error) => errors.push(error),
-          ...different,
         },
-        { enabled: true, intervalMs },
+        { enabled, intervalMs },
       ),
   };
 }
@@ -108,9 +123,9 @@ test('every peer that is up has its turn again and again, one at a time, and nob
   await antiEntropy.stop();
   expect(errors).toEqual([]);
   expect(compared.some(({ peer }) => peer === 'c')).toBe(false);
-  expect(new Set(compared.map(({ replication }) => replication))).toEqual(new Set([2, 4]));
+  expect(new Set(ended.map(({ replication }) => replication))).toEqual(new Set([2, 4]));
   const { counters } = antiEntropy;
-  expect(counters.comparisons).toBe(compared.length);
+  expect(counters.exchangesEqual).toBe(ended.length);
   expect(counters.keysRepaired).toBe(60);
   expect(await others[0]?.contents()).toEqual(await a.contents());
 
@@ -143,14 +158,13 @@ test('a peer that never answers does not keep the others from their turn', async
   antiEntropy.start();
   await until(async () =>
     ['c', 'd'].every(
-      (peer) => compared.filter((one) => one.peer === peer && one.outcome.kind === 'equal').length >= 6,
+      (peer) => compared.filter((one) => one.peer === peer && one.outcome === 'equal').length >= 6,
     ),
   );
   await antiEntropy.stop();
   const tries = compared.filter(({ peer }) => peer === 'b');
   expect(tries.length).toBeGreaterThan(1);
-  expect(tries.every(({ outcome }) => outcome.kind === 'failed')).toBe(true);
-  expect(antiEntropy.counters.exchangesFailed).toBe(tries.length);
+  expect(tries.every(({ outcome }) => outcome === 'failed')).toBe(true);
 });
 
 test('a peer that comes back does not wait for its next turn', async () => {
@@ -172,39 +186,16 @@ test('switched off it compares only when somebody asks, and what is asked comes 
   const { env, timers } = watchedEnv();
   const { make, a, others, compared } = await cluster(env);
   await a.write('k', 'v');
-  const antiEntropy = new AntiEntropy(
-    {
-      ...a.comparing(...others),
-      trees: a.trees,
-      peers: () => others.map(({ id }) => id),
-      mayCompare: () => true,
-      throttle: unthrottled,
-      startMs: () => 0,
-      onEqual: () => {},
-      isStoreWanted: () => true,
-      onLevel: () => {},
-      onCompared: (one) => compared.push(one),
-      onError: () => {},
-    },
-    { enabled: false, intervalMs: 10 },
-  );
+  const antiEntropy = make(10, false);
   expect(make(10).pairs().length).toBeGreaterThan(3);
   const idle = timers();
   antiEntropy.start();
   expect(timers()).toBe(idle);
-  const wanted = {
-    replication: 4,
-    bucket: undefined,
-    dryRun: false,
-    isStopped: () => false,
-    throttle: undefined,
-  };
   const outcomes = await Promise.all(
-    others.map(({ id }) => antiEntropy.compare({ ...wanted, peer: id }, noCounts())),
+    others.map(({ id }) => antiEntropy.compare({ peer: id, replication: 4 })),
   );
   expect(outcomes.map(({ kind }) => kind)).toEqual(['equal', 'equal', 'equal']);
   expect(compared.map(({ peer }) => peer)).toEqual(['b', 'c', 'd']);
-  expect(antiEntropy.underWay).toBe(0);
   await antiEntropy.stop();
 });
 
@@ -216,7 +207,7 @@ async function repaired(
   const antiEntropy = make(1e6);
   const all = {
     bucket: undefined,
-    replication: undefined,
+    ownerClass: undefined,
     dryRun: false,
     bytesPerSecondMax: undefined,
     ...request,
@@ -257,7 +248,7 @@ test('a repair of one bucket at a slow rate leaves the others, and tells of peer
   }
   const [b] = all.others as [ComparableReplica];
   b.intercept = () => ({ kind: 'not-sent', reason: 'not-connected' });
-  const { view } = await repaired(all, { bucket: 'default', replication: 4, bytesPerSecondMax: 20_000 });
+  const { view } = await repaired(all, { bucket: 'default', ownerClass: 4, bytesPerSecondMax: 20_000 });
   expect(view.counters).toMatchObject({ keys_repaired: 20, peers_skipped: 1 });
   expect(view.detail).toBe('20 keys repaired; not compared with b');
   const taken = (view.finishedAtMicros ?? 0) - view.startedAtMicros;
@@ -270,8 +261,8 @@ test('operations are one at a time of their kind, can be cancelled, fail with a 
   const env = systemEnv();
   const errors: unknown[] = [];
   const operations = new Operations(env, (error) => errors.push(error));
-  const forever = operations.start('repair', async ({ isCancelled, report }) => {
-    while (!isCancelled()) {
+  const forever = operations.start('repair', async ({ signal, report }) => {
+    while (!signal.aborted) {
       report(0.5, 'half way', { keys: 3 });
       await new Promise<void>((resolve) => {
         env.timers.after(1, resolve);
@@ -303,8 +294,8 @@ test('operations are one at a time of their kind, can be cancelled, fail with a 
   expect(operations.list()[0]).toMatchObject({ id: 'repair-120', state: 'done', progress: 1 });
   expect(operations.get('repair-1')).toBeUndefined();
 
-  operations.start('other', async ({ isCancelled }) => {
-    while (!isCancelled()) {
+  operations.start('other', async ({ signal }) => {
+    while (!signal.aborted) {
       await new Promise<void>((resolve) => {
         env.timers.after(1, resolve);
       });
@@ -316,18 +307,17 @@ test('operations are one at a time of their kind, can be cancelled, fail with a 
 });
 
 test('it follows the members of a new map, and begins anew soon what the change has ended', async () => {
-  const { make, a, others, compared, ended, errors } = await cluster();
+  const { make, setPeers, a, others, compared, ended, errors } = await cluster();
   const [b, c] = others as [ComparableReplica, ComparableReplica];
-  let members = [b.id];
+  setPeers(b.id);
   // A regular turn would not come within this test.
-  const antiEntropy = make(4_000, { peers: () => members });
+  const antiEntropy = make(4_000);
   antiEntropy.start();
   await until(async () => ended.length > 0);
   expect(ended.every(({ peer, mapNumber }) => peer === b.id && mapNumber === 1)).toBe(true);
 
-  members = [b.id, c.id];
   for (const { node } of [{ node: a }, { node: c }]) node.mapNumber = 2;
-  antiEntropy.layoutChanged();
+  setPeers(b.id, c.id);
   expect(antiEntropy.rounds().map(({ peer, lastOutcome }) => [peer, lastOutcome])).toEqual([
     ['b', 'equal'],
     ['c', undefined],
@@ -335,13 +325,12 @@ test('it follows the members of a new map, and begins anew soon what the change 
   expect(new Set(antiEntropy.pairs().map(({ peer }) => peer))).toEqual(new Set(['b', 'c']));
   // The other one has not heard of the map yet.
   antiEntropy.compareSoon(b.id);
-  await until(async () => compared.some(({ outcome }) => outcome.kind === 'failed'));
+  await until(async () => compared.some(({ outcome }) => outcome === 'failed'));
   b.mapNumber = 2;
   await until(async () => ended.some(({ peer, mapNumber }) => peer === b.id && mapNumber === 2), 3_000);
   await until(async () => ended.some(({ peer, mapNumber }) => peer === c.id && mapNumber === 2), 6_000);
 
-  members = [c.id];
-  antiEntropy.layoutChanged();
+  setPeers(c.id);
   expect(antiEntropy.rounds().map(({ peer }) => peer)).toEqual(['c']);
   await antiEntropy.stop();
   expect(errors).toEqual([]);

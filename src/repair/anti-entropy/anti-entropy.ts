@@ -7,12 +7,20 @@
  * first the peer that has waited longest, so that none is forgotten. exchange-run.ts carries a comparison out.
  */
 
-import type { NodeId } from '../../core/identity.ts';
+import { type NodeId, nodeId } from '../../core/identity.ts';
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import type { StoreProcess } from '../../core/membership/store-process.ts';
 import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { ToldStore } from '../../core/repair/complete-history.ts';
-import type { Timer } from '../../env/env.ts';
-import type { ComparedScope, ComparedTrees } from './compared-trees.ts';
+import { Semaphore } from '../../env/async.ts';
+import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { Logger } from '../../observe/log.ts';
+import type { Metrics } from '../../observe/metrics.ts';
+import { logFailure } from '../../storage/log-failure.ts';
+import type { EpochClosing } from '../epoch-closing.ts';
+import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
+import type { ExchangeLog } from './exchange-log.ts';
 import type { PeerPlace } from './exchange-peer.ts';
 import {
   type ExchangeCounts,
@@ -26,7 +34,7 @@ import {
 /** A comparison that ended well: whatever both nodes held of the shared partitions when it began, both now hold durably. */
 export interface EndedExchange {
   readonly peer: NodeId;
-  readonly replication: number;
+  readonly replication: OwnerClass;
   /** Running time of this node's store, in milliseconds. Everything that had arrived by then has been compared. */
   readonly startedAtMs: number;
   /**
@@ -41,30 +49,24 @@ export interface EndedExchange {
 }
 
 export interface AntiEntropyDependencies extends ExchangeRunDependencies {
-  readonly trees: Pick<
-    ComparedTrees,
-    'replications' | 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'
-  >;
-  /** All other members, as they are now. */
-  readonly peers: () => readonly NodeId[];
-  /** Whether the schedule may compare with a peer now. Comparisons that somebody asks for do not need this. */
-  readonly mayCompare: (peer: NodeId) => boolean;
+  readonly log: Logger;
+  readonly metrics: { readonly cluster: Pick<Metrics['cluster'], 'compared'> };
+  readonly layout: ExchangeRunDependencies['layout'] &
+    Pick<ClusterLayout, 'others' | 'classNumbers' | 'onChange'>;
+  readonly peers: ExchangeRunDependencies['peers'] & {
+    isUp(peer: NodeId): boolean;
+    readonly liveness: { onChange(listener: (change: { node: string; to: string }) => void): unknown };
+  };
+  /** No exchanges are scheduled while this node's store is being rebuilt. */
+  readonly storeRebuild: { readonly isCopying: boolean };
+  readonly tombstones: Pick<TombstonePolicy, 'isAged' | 'exchangeStart'>;
+  readonly closing: Pick<EpochClosing, 'waitsFor' | 'compared'>;
   readonly throttle: Throttle;
-  /** The start time for a comparison that begins now, in running time. It does not depend on a wall clock. */
-  readonly startMs: () => number;
-  /** Called after every comparison that ended well. */
-  readonly onEqual: (ended: EndedExchange) => void;
-  /** Whether to ask a peer for its store although nothing is shared with it. */
-  readonly isStoreWanted: (peer: NodeId) => boolean;
-  /**
-   * Called when everything that is shared with a peer was compared in one round and is equal, even if nothing is shared.
-   * `startedAtMs`: when the round began.
-   */
-  readonly onLevel: (peer: NodeId, startedAtMs: number, store: ToldStore) => void;
-  /** Called after every comparison, however it ended. */
-  readonly onCompared: (compared: ComparedPeer) => void;
-  /** Called if this node's disk failed during a comparison, or if something unexpected happened. */
-  readonly onError: (error: unknown) => void;
+  readonly exchanges: Pick<ExchangeLog, 'told'>;
+  readonly storeCatchUp: { compared(peer: NodeId, ownerClass: OwnerClass, mapNumber: number): void };
+  readonly running: { now(): number };
+  /** Called after each scheduled exchange that succeeds. */
+  readonly onEqual: (ended: EndedExchange, begunAgoMs: number) => void;
 }
 
 export interface AntiEntropyOptions {
@@ -73,27 +75,12 @@ export interface AntiEntropyOptions {
   readonly intervalMs: number;
 }
 
-/** The result of a comparison with a peer. */
-export interface ComparedPeer {
-  readonly peer: NodeId;
-  readonly replication: number;
-  readonly outcome: ExchangeOutcome;
-  readonly counts: Readonly<ExchangeCounts>;
-  readonly tookMs: number;
-}
-
 /** All comparisons of this node since it started. Read-only. */
 export interface AntiEntropyCounters {
-  comparisons: number;
   /** Comparisons after which both sides were equal. */
   exchangesEqual: number;
-  /** Comparisons that did not finish: the peer was unreachable, not ready, or failed. */
-  exchangesFailed: number;
   keysCompared: number;
-  keysDiffering: number;
   keysRepaired: number;
-  keysLeft: number;
-  bytesExchanged: number;
 }
 
 /** When a peer was last compared with. */
@@ -108,26 +95,22 @@ export interface PeerRound {
   readonly waitsSinceMs: number | undefined;
   /** Of the last comparison, however it ended. */
   readonly lastOutcome: ExchangeOutcome['kind'] | undefined;
-  readonly lastRepairedKeys: number;
 }
 
 /** A comparison that somebody asks for, in addition to the schedule. */
-export type WantedExchange = Pick<
-  ExchangeRequest,
-  'peer' | 'replication' | 'bucket' | 'dryRun' | 'handsOver' | 'mayLeaveKeys' | 'keys' | 'isStopped'
-> & {
-  /** `undefined`: the throttle of the schedule. */
-  readonly throttle: Throttle | undefined;
-  /** Default: the partitions that both nodes own. */
-  readonly scope?: ComparedScope;
-};
+export interface WantedExchange extends Omit<ExchangeRequest, 'ownerClass' | 'throttle' | 'signal'> {
+  /** The owner class. */
+  readonly replication: number;
+  /** Defaults to the throttle of scheduled exchanges. */
+  readonly throttle?: Throttle | undefined;
+  readonly signal?: AbortSignal;
+}
 
 interface Peer {
   readonly node: NodeId;
   dueMs: number;
   equalAtMs: number | undefined;
   lastOutcome: ExchangeOutcome['kind'] | undefined;
-  lastRepairedKeys: number;
 }
 
 /** How often to look for a peer that is due: a fraction of the interval, which is neither a busy loop nor a long wait. */
@@ -140,48 +123,37 @@ const retryPart = 0.25;
 /** If there is a reason to compare soon, the peer is due within this part of the interval. */
 const soonPart = 0.1;
 
-export class AntiEntropy {
-  readonly counters: AntiEntropyCounters = {
-    comparisons: 0,
-    exchangesEqual: 0,
-    exchangesFailed: 0,
-    keysCompared: 0,
-    keysDiffering: 0,
-    keysRepaired: 0,
-    keysLeft: 0,
-    bytesExchanged: 0,
-  };
+export class AntiEntropy implements BackgroundService {
+  readonly counters: AntiEntropyCounters = { exchangesEqual: 0, keysCompared: 0, keysRepaired: 0 };
   readonly #deps: AntiEntropyDependencies;
   readonly #options: AntiEntropyOptions;
   #peers: readonly Peer[] = [];
   /** Monotonic milliseconds of the last change of the members. */
   #mapSinceMs = 0;
-  #timer: Timer | undefined;
-  #stopped = false;
-  /** The number of comparisons that run or wait for their turn, and the end of the last of them. */
+  #isStarted = false;
+  readonly #tasks: TaskGroup;
+  readonly #turn = new Semaphore(1);
+  /** The number of exchanges that are running or waiting for their turn. */
   #underWay = 0;
-  #turn: Promise<void> = Promise.resolve();
 
   constructor(dependencies: AntiEntropyDependencies, options: AntiEntropyOptions) {
     this.#deps = dependencies;
     this.#options = options;
-    this.layoutChanged();
+    this.#tasks = new TaskGroup(dependencies.env.timers, logFailure(dependencies.log, 'anti-entropy'));
+    this.#layoutChanged();
+    dependencies.layout.onChange(() => this.#layoutChanged());
+    dependencies.peers.liveness.onChange(({ node, to }) => {
+      if (to === 'up') this.compareSoon(nodeId(node));
+    });
   }
 
   /** Takes over the members. A comparison that is running ends by itself. */
-  layoutChanged(): void {
+  #layoutChanged(): void {
     this.#mapSinceMs = this.#deps.env.clock.monotonicMs();
     const before = new Map(this.#peers.map((peer) => [peer.node, peer]));
-    const dueMs = this.#timer === undefined ? Number.POSITIVE_INFINITY : this.#randomlyMs(1);
-    this.#peers = this.#deps.peers().map(
-      (node) =>
-        before.get(node) ?? {
-          node,
-          dueMs,
-          equalAtMs: undefined,
-          lastOutcome: undefined,
-          lastRepairedKeys: 0,
-        },
+    const dueMs = this.#isStarted ? this.#randomlyMs(1) : Number.POSITIVE_INFINITY;
+    this.#peers = this.#deps.layout.others.map(
+      ({ id: node }) => before.get(node) ?? { node, dueMs, equalAtMs: undefined, lastOutcome: undefined },
     );
   }
 
@@ -190,11 +162,11 @@ export class AntiEntropy {
    * step.
    */
   start(): void {
-    if (!this.#options.enabled || this.#stopped) return;
-    const { env } = this.#deps;
+    if (!this.#options.enabled) return;
+    this.#isStarted = true;
     for (const peer of this.#peers) peer.dueMs = this.#randomlyMs(1);
     const lookMs = Math.max(lookMsMin, Math.min(lookMsMax, this.#options.intervalMs / 10));
-    this.#timer = env.timers.every(lookMs, () => this.#look());
+    this.#tasks.every(lookMs, () => this.#look());
   }
 
   /**
@@ -202,9 +174,9 @@ export class AntiEntropy {
    * closed.
    */
   async stop(): Promise<void> {
-    this.#stopped = true;
-    this.#timer?.cancel();
-    await this.#turn;
+    await this.#tasks.stop();
+    // Requested exchanges run outside the task group, and this turn comes after theirs.
+    await this.#turn.run(async () => undefined);
   }
 
   /** Brings the comparison with a peer forward: for example, it has come back, and missed what was written meanwhile. */
@@ -216,90 +188,75 @@ export class AntiEntropy {
   }
 
   /** Compares at the next turn, whatever the schedule says. Rejects with EngineError. `counts` is updated meanwhile. */
-  async compare(wanted: WantedExchange, counts: ExchangeCounts): Promise<ExchangeOutcome> {
-    return await this.#inTurn(async () => await this.#compare(wanted, counts));
+  compare(wanted: WantedExchange, counts: ExchangeCounts = noCounts()): Promise<ExchangeOutcome> {
+    return this.#inTurn(() => this.#compare(wanted, counts));
   }
 
   /** Compares a few keys now, even during another comparison. Rejects with EngineError. */
-  async compareKeys(
-    peer: NodeId,
-    replication: number,
-    keys: readonly Uint8Array[],
-  ): Promise<ExchangeOutcome> {
-    const isStopped = (): boolean => this.#stopped;
-    const wanted = { peer, replication, bucket: undefined, dryRun: false, isStopped, throttle: unthrottled };
-    return await this.#compare({ ...wanted, keys }, noCounts());
+  compareKeys(peer: NodeId, replication: number, keys: readonly Uint8Array[]): Promise<ExchangeOutcome> {
+    return this.#compare({ peer, replication, keys, throttle: unthrottled }, noCounts());
   }
 
   /** All pairs of peer and replication with something to compare. Together they are a full comparison. */
-  pairs(): readonly { readonly peer: NodeId; readonly replication: number; readonly partitions: number }[] {
-    const { trees } = this.#deps;
+  pairs(): readonly {
+    readonly peer: NodeId;
+    readonly replication: OwnerClass;
+    readonly partitions: number;
+  }[] {
+    const { trees, layout } = this.#deps;
+    const { classNumbers } = layout;
     return this.#peers.flatMap(({ node }) =>
-      trees.replications.flatMap((replication) => {
+      classNumbers.flatMap((replication) => {
         const partitions = trees.sharedPartitions(node, replication, 'owned').length;
         return partitions === 0 ? [] : [{ peer: node, replication, partitions }];
       }),
     );
   }
 
-  /** Comparisons that run or wait for their turn. */
-  get underWay(): number {
-    return this.#underWay;
-  }
-
   /** When each peer was compared with last. */
   rounds(): readonly PeerRound[] {
-    return this.#peers.map(({ node, equalAtMs, lastOutcome, lastRepairedKeys }) => ({
+    return this.#peers.map(({ node, equalAtMs, lastOutcome }) => ({
       peer: node,
       equalAtMs,
-      waitsSinceMs: this.#deps.mayCompare(node) ? Math.max(equalAtMs ?? 0, this.#mapSinceMs) : undefined,
+      waitsSinceMs: this.#mayCompare(node) ? Math.max(equalAtMs ?? 0, this.#mapSinceMs) : undefined,
       lastOutcome,
-      lastRepairedKeys,
     }));
   }
 
-  #look(): void {
+  /** Whether the schedule may pick this peer now. Requested exchanges ignore this. */
+  #mayCompare(peer: NodeId): boolean {
+    return this.#deps.peers.isUp(peer) && !this.#deps.storeRebuild.isCopying;
+  }
+
+  async #look(): Promise<void> {
     // Comparisons that somebody has asked for go first.
-    if (this.#stopped || this.#underWay > 0) return;
-    const { env, mayCompare, onError } = this.#deps;
-    const nowMs = env.clock.monotonicMs();
+    if (this.#underWay > 0) return;
+    const nowMs = this.#deps.env.clock.monotonicMs();
     let next: Peer | undefined;
     for (const peer of this.#peers) {
-      if (peer.dueMs > nowMs || !mayCompare(peer.node)) continue;
+      if (peer.dueMs > nowMs || !this.#mayCompare(peer.node)) continue;
       if (next === undefined || peer.dueMs < next.dueMs) next = peer;
     }
     if (next === undefined) return;
     const peer = next;
-    this.#inTurn(() => this.#round(peer)).catch(onError);
+    await this.#inTurn(() => this.#round(peer));
   }
 
   /** Compares all that is shared with a peer, one replication after the other. */
   async #round(peer: Peer): Promise<void> {
-    const { env, trees, throttle, onEqual, isStoreWanted, onLevel, startMs, mapNumber } = this.#deps;
-    const beganAtMs = startMs();
+    const { env, layout, trees, tombstones, closing } = this.#deps;
+    const beganAtMs = tombstones.exchangeStart();
     let store: ToldStore | undefined;
     // The peer is due again even if this ends with an error, but the others have their turn first.
     peer.dueMs = this.#laterMs(retryPart);
-    let repaired = 0;
     let worst: ExchangeOutcome['kind'] | undefined;
-    for (const replication of trees.replications) {
+    for (const replication of layout.classNumbers) {
       if (trees.sharedPartitions(peer.node, replication, 'owned').length === 0) continue;
-      const startedAtMs = startMs();
-      const counts = noCounts();
-      const isStopped = (): boolean => this.#stopped;
-      const wanted = { peer: peer.node, replication, bucket: undefined, dryRun: false, isStopped, throttle };
-      const outcome = await this.#compare(wanted, counts);
-      repaired += counts.keysRepaired;
-      if (outcome.kind === 'equal' && outcome.mapNumber === mapNumber()) {
-        onEqual({
-          peer: peer.node,
-          replication,
-          startedAtMs,
-          process: outcome.process,
-          peerMark: outcome.storedMark,
-          mapNumber: outcome.mapNumber,
-          place: outcome.place,
-        });
+      const startedAtMs = tombstones.exchangeStart();
+      const outcome = await this.#compare({ peer: peer.node, replication }, noCounts());
+      if (outcome.kind === 'equal' && outcome.mapNumber === layout.version) {
+        const { process, storedMark: peerMark, mapNumber, place } = outcome;
+        this.#succeeded({ peer: peer.node, replication, startedAtMs, process, peerMark, mapNumber, place });
         store = outcome.store;
         worst ??= 'equal';
       } else worst = outcome.kind;
@@ -310,61 +267,77 @@ export class AntiEntropy {
       if (outcome.kind !== 'equal' && outcome.kind !== 'looked') break;
     }
     peer.lastOutcome = worst;
-    peer.lastRepairedKeys = repaired;
     if (worst === 'equal') peer.equalAtMs = env.clock.monotonicMs();
-    if (worst === undefined && isStoreWanted(peer.node)) store = await this.#storeOf(peer.node);
+    if (worst === undefined && closing.waitsFor(peer.node)) store = await this.#storeOf(peer.node);
     if (store !== undefined && (worst === undefined || worst === 'equal'))
-      onLevel(peer.node, beganAtMs, store);
+      closing.compared(peer.node, beganAtMs, store);
     if (worst === undefined || worst === 'equal' || worst === 'looked') peer.dueMs = this.#laterMs(1);
+  }
+
+  #succeeded(ended: EndedExchange): void {
+    const { exchanges, storeCatchUp, running, onEqual } = this.#deps;
+    const { peer, replication, startedAtMs, process, peerMark, mapNumber } = ended;
+    exchanges.told(peer, replication, { startedAtMs, process, peerMark });
+    storeCatchUp.compared(peer, replication, mapNumber);
+    onEqual(ended, running.now() - startedAtMs);
   }
 
   /** For a peer with which nothing is shared. It may still keep hints for this node. */
   async #storeOf(peer: NodeId): Promise<ToldStore | undefined> {
-    const [replication] = this.#deps.trees.replications;
-    if (replication === undefined) return undefined;
-    const { throttle } = this.#deps;
-    const isStopped = (): boolean => this.#stopped;
-    const all = {
-      peer,
-      replication,
-      scope: 'owned',
-      bucket: undefined,
-      dryRun: false,
-      isStopped,
-      throttle,
-    } as const;
-    const outcome = await runExchange(this.#deps, all, noCounts());
-    return outcome.kind === 'equal' && outcome.mapNumber === this.#deps.mapNumber()
-      ? outcome.store
-      : undefined;
+    const { layout, throttle } = this.#deps;
+    const [ownerClass] = layout.classNumbers;
+    if (ownerClass === undefined) return undefined;
+    const request = { peer, ownerClass, throttle, signal: this.#tasks.signal };
+    const outcome = await runExchange(this.#deps, request, noCounts());
+    return outcome.kind === 'equal' && outcome.mapNumber === layout.version ? outcome.store : undefined;
   }
 
   async #compare(wanted: WantedExchange, counts: ExchangeCounts): Promise<ExchangeOutcome> {
-    const { env, onCompared } = this.#deps;
-    const { peer, replication } = wanted;
-    const startedMs = env.clock.monotonicMs();
-    const throttle = wanted.throttle ?? this.#deps.throttle;
-    const isStopped = (): boolean => this.#stopped || wanted.isStopped();
-    let outcome: ExchangeOutcome | undefined;
+    const { clock } = this.#deps.env;
+    const startedMs = clock.monotonicMs();
+    const request = {
+      ...wanted,
+      ownerClass: wanted.replication as OwnerClass,
+      throttle: wanted.throttle ?? this.#deps.throttle,
+      signal: wanted.signal ? AbortSignal.any([this.#tasks.signal, wanted.signal]) : this.#tasks.signal,
+    };
     try {
-      outcome = await runExchange(this.#deps, { scope: 'owned', ...wanted, throttle, isStopped }, counts);
+      const outcome = await runExchange(this.#deps, request, counts);
+      if (outcome.kind === 'equal' && outcome.left === undefined) this.counters.exchangesEqual++;
+      this.#report(wanted, outcome, counts, clock.monotonicMs() - startedMs);
+      return outcome;
     } finally {
-      this.#count(outcome, counts);
+      this.counters.keysCompared += counts.keysCompared;
+      this.counters.keysRepaired += counts.keysRepaired;
     }
-    onCompared({ peer, replication, outcome, counts, tookMs: env.clock.monotonicMs() - startedMs });
-    return outcome;
   }
 
-  #count(outcome: ExchangeOutcome | undefined, counts: ExchangeCounts): void {
-    const { counters } = this;
-    counters.comparisons++;
-    if (outcome?.kind === 'equal') counters.exchangesEqual += outcome.left === undefined ? 1 : 0;
-    else if (outcome?.kind !== 'looked' && outcome?.kind !== 'stopped') counters.exchangesFailed++;
-    counters.keysCompared += counts.keysCompared;
-    counters.keysDiffering += counts.keysDiffering;
-    counters.keysRepaired += counts.keysRepaired;
-    counters.keysLeft += counts.keysLeft;
-    counters.bytesExchanged += counts.bytesExchanged;
+  #report(
+    { peer, replication }: WantedExchange,
+    outcome: ExchangeOutcome,
+    counts: ExchangeCounts,
+    tookMs: number,
+  ): void {
+    const { log, metrics } = this.#deps;
+    const { keysRepaired, keysLeft, keysDiffering, keysCompared, bytesExchanged } = counts;
+    metrics.cluster.compared(peer, outcome.kind, keysRepaired, bytesExchanged);
+    const fields = { peer, replication, ...counts, tookMs: Math.round(tookMs) };
+    if (outcome.kind === 'failed') {
+      const { why, message } = outcome;
+      const text = `anti-entropy with ${peer} failed: ${message}`;
+      // Unreachable peers and new cluster maps have their own log messages.
+      if (why === 'away' || why === 'other-map') log.debug(fields, text);
+      else log.warn({ ...fields, why }, text);
+    }
+    if (keysRepaired > 0) {
+      log.info(fields, `repaired ${keysRepaired} keys with ${peer}: ${bytesExchanged} bytes exchanged`);
+    } else log.debug(fields, `compared with ${peer}: ${outcome.kind}, ${keysCompared} keys looked at`);
+    if (keysLeft > 0) {
+      log.warn(
+        fields,
+        `${keysLeft} of ${keysDiffering} keys that differ from ${peer} wait for another repair`,
+      );
+    }
   }
 
   /** A random time within a part of the interval from now. */
@@ -384,16 +357,11 @@ export class AntiEntropy {
 
   /** Runs one piece of work at a time, in the order of the calls. */
   async #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
-    const before = this.#turn;
-    const { promise, resolve } = Promise.withResolvers<void>();
-    this.#turn = promise;
     this.#underWay++;
-    await before;
     try {
-      return await work();
+      return await this.#turn.run(work);
     } finally {
       this.#underWay--;
-      resolve();
     }
   }
 }

@@ -3,32 +3,30 @@
  */
 
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
-import type { ToldStore } from '../../core/repair/complete-history.ts';
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { leavesPerPartition, type TreeLevel } from '../../core/repair/merkle-tree.ts';
-import { type ListLeaf, ReplicaError_Kind, type ToldPromise } from '../../gen/kindred/peer/v1/peer.ts';
+import { type ListLeaf, ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import { type ReplyBody, replicaError } from '../../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
-import type { ComparedScope, ComparedTrees } from './compared-trees.ts';
-import type { CollectionHistory, PeerPlace } from './exchange-peer.ts';
-import type { LeafEntry } from './leaf-listing.ts';
+import type { IdentityStore } from '../../storage/stores/identity-store.ts';
+import type { EpochClosing } from '../epoch-closing.ts';
+import type { PeerPlace } from './exchange-peer.ts';
+import type { ComparedScope } from './held-partitions.ts';
+import type { HistoryTransfer } from './history-transfer.ts';
+import type { ReplicaTrees } from './replica-trees.ts';
 
 export interface ExchangeCallsDependencies {
-  readonly trees: Pick<ComparedTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
-  /** Whether this node copies its records in blocks now, which costs less than a comparison. Default: no. */
-  readonly isFilling?: () => boolean;
-  /** Brings everything that was written so far to stable storage, then stores a greater time mark, and resolves with that. */
-  readonly settle: () => Promise<number>;
-  /** What the caller has to know about deletions that were collected here: see tombstones/collection-handover.ts. */
-  readonly historyFor: (caller: NodeId, replication: number) => CollectionHistory;
-  /**
-   * What this node has promised to leaders of linearizable keys, for a caller that will vote in its place or beside it. Default:
-   * nothing.
-   */
-  readonly promisesFor?: (caller: NodeId, replication: number) => readonly ToldPromise[];
-  /** The position of this node's log of changes up to which everything is on the disk. Default: there is no log. */
-  readonly logPlace?: () => PeerPlace | undefined;
-  /** What the caller has to know before it closes epochs: see core/repair/complete-history.ts. */
-  readonly told: () => ToldStore;
+  readonly trees: Pick<ReplicaTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
+  /** A store that is being rebuilt copies whole partitions, which costs less than an exchange. */
+  readonly storeRebuild: { readonly isCopying: boolean };
+  readonly store: {
+    readonly identity: Pick<IdentityStore, 'saveHighWater' | 'highWaterMicros' | 'storedMark'>;
+    flush(): Promise<void>;
+  };
+  readonly history: Pick<HistoryTransfer, 'historyFor'>;
+  readonly closing: Pick<EpochClosing, 'ownStore'>;
+  /** The position up to which this node's change log is on disk, or `undefined` if it keeps no log. */
+  readonly logPlace: () => PeerPlace | undefined;
 }
 
 /** The most keys in one listing. */
@@ -36,24 +34,25 @@ const limitMax = 10_000;
 const nothing = new Uint8Array(0);
 
 /** The handlers of the calls that a comparison consists of. */
-export function exchangeCalls({
-  trees,
-  isFilling,
-  settle,
-  historyFor,
-  promisesFor,
-  told,
-  logPlace,
-}: ExchangeCallsDependencies): Pick<PeerCallHandlers, 'readTree' | 'listLeaf' | 'endComparison'> {
+export function exchangeCalls(
+  dependencies: ExchangeCallsDependencies,
+): Pick<PeerCallHandlers, 'readTree' | 'listLeaf' | 'endComparison'> {
+  const { trees, storeRebuild, store, history, closing, logPlace } = dependencies;
   return {
     readTree: ({ replication, level, parents, changing }, { node }) => {
-      if (!trees.ready(replication) || isFilling?.() === true)
+      if (!trees.ready(replication) || storeRebuild.isCopying)
         return { $case: 'treeHashes', value: { ready: false, hashes: nothing } };
       // Read before the trees are.
-      const place = level === 0 ? logPlace?.() : undefined;
+      const place = level === 0 ? logPlace() : undefined;
       const hashes =
         level <= 3
-          ? trees.hashes(nodeId(node), replication, scopeOf(changing), level as TreeLevel, parents)
+          ? trees.hashes(
+              nodeId(node),
+              replication as OwnerClass,
+              scopeOf(changing),
+              level as TreeLevel,
+              parents,
+            )
           : undefined;
       if (hashes === undefined) {
         return replicaError(ReplicaError_Kind.KIND_INVALID, `no such nodes at level ${level} of the tree`);
@@ -66,34 +65,33 @@ export function exchangeCalls({
       const wrong = wrongListing(call, nodeId(node), trees);
       if (wrong !== undefined) return replicaError(ReplicaError_Kind.KIND_INVALID, wrong);
       const { replication, partition, leaves, after, limit } = call;
-      return (
-        trees
-          // Copied, because the bytes of a call are part of its frame, which may be used again while the disk is read.
-          .leafEntries(replication, partition as PartitionId, leaves, after.slice(), limit)
-          .then(
-            ({ entries, more }): ReplyBody => ({
-              $case: 'leafEntries',
-              value: { entries: entries.map(wireEntry), more },
-            }),
-          )
-      );
+      // Copied, because the bytes of a call are part of its frame, which may be used again while the disk is read.
+      return trees
+        .leafEntries(replication as OwnerClass, partition as PartitionId, leaves, after.slice(), limit)
+        .then(
+          ({ entries, more }): ReplyBody => ({
+            $case: 'leafEntries',
+            value: { entries: [...entries], more },
+          }),
+        );
     },
 
-    endComparison: ({ replication }, { node }) =>
-      settle().then((storedMark): ReplyBody => {
-        const history = historyFor(nodeId(node), replication);
-        const collected = history.collected.map(({ partition, diedMicros }) => ({
-          partition,
-          diedAt: diedMicros,
-        }));
-        const fences = history.fences.map((fence) => ({
-          nodeId: fence.node,
-          mark: fence.mark,
-          ...fence.process,
-        }));
-        const promises = [...(promisesFor?.(nodeId(node), replication) ?? [])];
-        return { $case: 'comparisonEnded', value: { storedMark, collected, fences, promises, ...told() } };
-      }),
+    endComparison: async ({ replication }, { node }) => {
+      const { identity } = store;
+      await store.flush();
+      // Raises the durable watermark, so that peers that rely on this exchange can detect a rollback to before it.
+      await identity.saveHighWater(identity.highWaterMicros + 1);
+      const [caller, ownerClass] = [nodeId(node), replication as OwnerClass];
+      const told = history.historyFor(
+        caller,
+        ownerClass,
+        trees.sharedPartitions(caller, ownerClass, 'held-by-peer'),
+      );
+      return {
+        $case: 'comparisonEnded',
+        value: { storedMark: identity.storedMark, ...told, ...closing.ownStore },
+      };
+    },
   };
 }
 
@@ -104,18 +102,18 @@ function scopeOf(changing: boolean): ComparedScope {
 function wrongListing(
   { replication, partition, leaves, limit, changing }: ListLeaf,
   caller: NodeId,
-  trees: Pick<ComparedTrees, 'sharedPartitions'>,
+  trees: Pick<ReplicaTrees, 'sharedPartitions'>,
 ): string | undefined {
   if (limit < 1 || limit > limitMax) return `a listing has 1 to ${limitMax} keys, and not ${limit}`;
   const ascending = leaves.every((leaf, index) => index === 0 || leaf > (leaves[index - 1] as number));
   if (leaves.length === 0 || !ascending || (leaves.at(-1) as number) >= leavesPerPartition) {
     return `leaves are numbers below ${leavesPerPartition}, ascending`;
   }
-  if (!trees.sharedPartitions(caller, replication, scopeOf(changing)).includes(partition as PartitionId))
+  if (
+    !trees
+      .sharedPartitions(caller, replication as OwnerClass, scopeOf(changing))
+      .includes(partition as PartitionId)
+  )
     return `${caller} and this node do not share partition ${partition}`;
   return undefined;
-}
-
-function wireEntry({ recordKey, digest }: LeafEntry): { key: Uint8Array; digest: Uint8Array } {
-  return { key: recordKey, digest: digest === 'damaged' ? nothing : digest };
 }

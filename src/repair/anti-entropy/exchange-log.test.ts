@@ -2,46 +2,66 @@ import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
 import { nextReplicaId, nodeId } from '../../core/identity.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { systemEnv } from '../../env/system-env.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { GroupCommit } from '../../storage/engines/group-commit.ts';
 import { ExchangeStore } from '../../storage/stores/exchange-store.ts';
 import { type ExchangeLog, openExchangeLog } from './exchange-log.ts';
 
 const graceMs = 1_600;
 const [b, c] = [nodeId('b'), nodeId('c')];
+const [two, three] = [stableOwnerClass(2), stableOwnerClass(3)];
 const process = { replicaId: 7, generation: 1, openedAtMark: 50 };
 const handshake = { ...process, formerReplicaId: 0, formerMark: 0 };
 
 interface Opened {
   readonly log: ExchangeLog;
+  /** Its digest identifies the map under which the exchanges ran. */
+  readonly map: { origin: string };
   readonly time: { ms: number; mark: number };
   readonly engine: ControlledEngine;
   readonly commit: GroupCommit;
 }
 
-async function open(engine = new ControlledEngine(), ms = 1_000, others = [b, c]): Promise<Opened> {
+async function open(
+  engine = new ControlledEngine(),
+  ms = 1_000,
+  others = [b, c],
+  origin = 'first',
+): Promise<Opened> {
+  const map = { number: 1, origin };
   const time = { ms, mark: 900 };
   const commit = new GroupCommit({ engine, env: systemEnv() });
   const log = await openExchangeLog(
     {
       store: new ExchangeStore({ engine, crc32, commit }),
       runningMs: () => time.ms,
-      storedMark: () => time.mark,
-      others: () => others,
+      identity: {
+        get storedMark() {
+          return time.mark;
+        },
+      },
+      layout: {
+        map,
+        get others() {
+          return others.map((id) => ({ id }));
+        },
+      } as unknown as ClusterLayout,
       onError: (error) => {
         throw error;
       },
     },
-    { graceMs },
+    graceMs,
   );
-  return { log, time, engine, commit };
+  return { log, map, time, engine, commit };
 }
 
 /** Ended well at 1,010 with b, and ripe. */
 async function mature(opened: Opened): Promise<void> {
   const { log, time } = opened;
   time.ms = 1_010;
-  log.told(b, 3, { startedAtMs: 1_000, process, peerMark: 100 });
+  log.told(b, three, { startedAtMs: 1_000, process, peerMark: 100 });
   time.ms = 1_810;
   await log.advance();
   time.ms = 2_610;
@@ -51,15 +71,15 @@ async function mature(opened: Opened): Promise<void> {
 test('a comparison confirms at once, and a grace later what arrived before it is collectable, and then deletable', async () => {
   const opened = await open();
   const { log, time } = opened;
-  expect(log.of(3, [b]).confirmedBeforeMs).toBeUndefined();
+  expect(log.of(three, [b]).confirmedBeforeMs).toBeUndefined();
   await mature(opened);
-  expect(log.of(3, [b])).toMatchObject({ confirmedBeforeMs: 1_000, collectableBeforeMs: 1_000 });
-  expect(log.of(3, [b]).deletableBeforeMs).toBeUndefined();
+  expect(log.of(three, [b])).toMatchObject({ confirmedBeforeMs: 1_000, collectableBeforeMs: 1_000 });
+  expect(log.of(three, [b]).deletableBeforeMs).toBeUndefined();
   time.ms = 2_810;
-  expect(log.of(3, [b])).toMatchObject({ deletableBeforeMs: 1_000, collectedMark: 900 });
+  expect(log.of(three, [b])).toMatchObject({ deletableBeforeMs: 1_000, collectedMark: 900 });
   // Of all homes, the one that was never compared with decides.
-  expect(log.of(3, [b, c]).confirmedBeforeMs).toBeUndefined();
-  expect(log.of(2, [b]).confirmedBeforeMs).toBeUndefined();
+  expect(log.of(three, [b, c]).confirmedBeforeMs).toBeUndefined();
+  expect(log.of(two, [b]).confirmedBeforeMs).toBeUndefined();
 });
 
 test('what is relied on is fenced, also after a restart', async () => {
@@ -72,18 +92,18 @@ test('what is relied on is fenced, also after a restart', async () => {
     expect(log.greeted(b, handshake)).toBeUndefined();
     expect(log.greeted(b, { ...handshake, generation: 2, openedAtMark: 100 })).toBeUndefined();
     expect(log.greeted(b, { ...handshake, replicaId: 9, openedAtMark: 0 })).toBeUndefined();
-    expect(log.of(3, [b]).collectableBeforeMs).toBe(1_000);
+    expect(log.of(three, [b]).collectableBeforeMs).toBe(1_000);
     expect(log.latestMs).toBeGreaterThanOrEqual(2_610);
   }
 });
 
 test('a peer that comes back with another store makes what has not ripened untrue', async () => {
   const { log, time } = await open();
-  log.told(b, 3, { startedAtMs: 1_000, process, peerMark: 100 });
+  log.told(b, three, { startedAtMs: 1_000, process, peerMark: 100 });
   expect(log.greeted(b, { ...handshake, generation: 2, openedAtMark: 99 })).toBeUndefined();
-  expect(log.of(3, [b]).confirmedBeforeMs).toBeUndefined();
+  expect(log.of(three, [b]).confirmedBeforeMs).toBeUndefined();
   for (time.ms = 1_000; time.ms < 5_000; time.ms += 100) await log.advance();
-  expect(log.of(3, [b]).collectableBeforeMs).toBeUndefined();
+  expect(log.of(three, [b]).collectableBeforeMs).toBeUndefined();
 });
 
 test('a store that is no home may keep what nobody has seen; one that nobody has any more may not', async () => {
@@ -108,38 +128,37 @@ test('a new cluster map makes all comparisons untrue, also after a restart; fenc
   const others = [b, c];
   const opened = await open(new ControlledEngine(), 1_000, others);
   const { log, engine, time, commit } = opened;
-  const rules = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
   const setBack = { ...handshake, generation: 2, openedAtMark: 99 };
   log.greeted(b, handshake);
   log.greeted(c, { ...handshake, replicaId: 8 });
   await mature(opened);
   time.ms = 4_000;
-  log.told(b, 3, { startedAtMs: 3_900, process, peerMark: 200 });
-  log.layoutChanged(rules);
+  log.told(b, three, { startedAtMs: 3_900, process, peerMark: 200 });
+  opened.map.origin = 'second';
+  log.ownersChanged();
   const nothing = {
     confirmedBeforeMs: undefined,
     collectableBeforeMs: undefined,
     deletableBeforeMs: undefined,
   };
-  expect(log.of(3, [b])).toMatchObject(nothing);
+  expect(log.of(three, [b])).toMatchObject(nothing);
   expect(log.greeted(b, setBack)).toContain('older than deletions');
   // A disk that the node had before, under an id of which nothing was relied on.
   expect(log.greeted(b, { ...setBack, replicaId: 17 })).toContain('older than deletions');
   expect(log.isElsewhere(8, [b])).toBe(true);
   for (time.ms = 4_000; time.ms < 8_000; time.ms += 100) await log.advance();
-  expect(log.of(3, [b])).toMatchObject(nothing);
+  expect(log.of(three, [b])).toMatchObject(nothing);
 
   // What is compared under the new map is kept under it.
-  log.told(b, 3, { startedAtMs: 7_900, process, peerMark: 300 });
+  log.told(b, three, { startedAtMs: 7_900, process, peerMark: 300 });
   await commit.flush();
-  await new ExchangeStore({ engine, crc32, commit }).keepUnder(rules);
-  const next = await open(engine, 9_000);
-  expect(next.log.of(3, [b]).confirmedBeforeMs).toBe(7_900);
+  const next = await open(engine, 9_000, [b, c], 'second');
+  expect(next.log.of(three, [b]).confirmedBeforeMs).toBe(7_900);
   expect(next.log.greeted(b, setBack)).toContain('older than deletions');
 
   // Nobody waits for what a node that has left may have kept.
   others.pop();
-  log.layoutChanged(rules);
+  log.ownersChanged();
   expect([log.mayBeElsewhere(8, [b]), log.isElsewhere(8, [b])]).toEqual([false, false]);
 });
 
@@ -147,15 +166,15 @@ test('a comparison that ripens while the map changes is not relied on', async ()
   const opened = await open();
   const { log, time, engine } = opened;
   time.ms = 1_010;
-  log.told(b, 3, { startedAtMs: 1_000, process, peerMark: 100 });
+  log.told(b, three, { startedAtMs: 1_000, process, peerMark: 100 });
   time.ms = 1_810;
   await log.advance();
   time.ms = 2_610;
   engine.hold();
   const advanced = log.advance();
-  log.layoutChanged(new Uint8Array(8));
+  log.ownersChanged();
   engine.release();
   await advanced;
-  expect(log.of(3, [b]).collectableBeforeMs).toBeUndefined();
+  expect(log.of(three, [b]).collectableBeforeMs).toBeUndefined();
   expect(log.counters.reliedOn).toBe(0);
 });

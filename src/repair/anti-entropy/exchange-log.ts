@@ -12,7 +12,9 @@
  * - the peer brought all it held to stable storage before it stored, and told, `peerMark`.
  */
 
+import { type ClusterMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { type NodeId, storeOf } from '../../core/identity.ts';
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import type { HandshakeStore } from '../../core/membership/store-process.ts';
 import {
   collectableBefore,
@@ -35,23 +37,19 @@ import {
   newestOpenFence,
   stricterFence,
 } from '../../core/repair/store-fence.ts';
-import type { ExchangeStore } from '../../storage/stores/exchange-store.ts';
+import { digest64 } from '../../env/xxhash.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { ExchangeStore, StoredExchangeLog } from '../../storage/stores/exchange-store.ts';
+import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 
 export interface ExchangeLogDependencies {
-  readonly store: Pick<ExchangeStore, 'read' | 'putExchanges' | 'putFence' | 'putStores' | 'putRules'>;
+  readonly store: ExchangeStore;
   /** Running time of this node's store. */
   readonly runningMs: () => number;
-  /** The mark that this node's store holds on stable storage. */
-  readonly storedMark: () => number;
-  /** All other members of the cluster, as they are now. */
-  readonly others: () => readonly NodeId[];
+  readonly identity: Pick<IdentityStore, 'storedMark'>;
+  readonly layout: Pick<ClusterLayout, 'map' | 'others'>;
   /** Called with background errors of the store. The store's own listeners stop the node. */
   readonly onError: (error: unknown) => void;
-}
-
-export interface ExchangeLogOptions {
-  /** See `tombstones.grace_ms`. */
-  readonly graceMs: number;
 }
 
 /** The most ids that are remembered of one node. Beyond that, what the node holds counts as unknown. */
@@ -59,7 +57,7 @@ const storesMax = 1_024;
 
 interface Peer {
   readonly node: NodeId;
-  readonly replication: number;
+  readonly ownerClass: OwnerClass;
   kept: PeerExchanges;
   /** The last comparison that ended well, of all replications. */
   latest: EndedExchange | undefined;
@@ -80,29 +78,21 @@ export interface ReplicasCompared {
   readonly collectedMark: number;
 }
 
-/** Numbers for the metrics. */
-export interface ExchangeLogCounters {
-  /** Comparisons that were reported. */
-  told: number;
-  /** Comparisons that were forgotten, because a peer came back with another store. */
-  forgotten: number;
-  /** Comparisons on which collection has come to rely. */
-  reliedOn: number;
+/** Opens the log. Rejects with EngineError. */
+export async function openExchangeLog(deps: ExchangeLogDependencies, graceMs: number): Promise<ExchangeLog> {
+  // Earlier exchanges covered neither a bucket that has since been recreated nor a node that has since become a replica.
+  await deps.store.keepUnder(rulesOf(deps.layout.map));
+  return new ExchangeLog(deps, graceMs, await deps.store.read());
 }
 
-/** Opens the log. Rejects with EngineError. */
-export async function openExchangeLog(
-  deps: ExchangeLogDependencies,
-  options: ExchangeLogOptions,
-): Promise<ExchangeLog> {
-  const stored = await deps.store.read();
-  const log = new ExchangeLog(deps, options, new Map(stored.fences), new Map(stored.stores));
-  for (const { peer, replication, kept } of stored.comparisons) log.take(peer, replication, kept);
-  return log;
+/** Identifies the map under which exchanges ran. The digest is stored on disk, so it must never change for map 1. */
+function rulesOf(map: ClusterMap): Uint8Array {
+  return digest64(new TextEncoder().encode(map.number === 1 ? map.origin : encodeMap(map)));
 }
 
 export class ExchangeLog {
-  readonly counters: ExchangeLogCounters = { told: 0, forgotten: 0, reliedOn: 0 };
+  /** Counts the exchanges on which garbage collection has come to rely. */
+  readonly counters: { reliedOn: number } = { reliedOn: 0 };
   readonly #deps: ExchangeLogDependencies;
   readonly #graceMs: number;
   /** The stores (`storeOf`) of other nodes that have greeted since this process started. */
@@ -113,22 +103,22 @@ export class ExchangeLog {
    */
   readonly #everStores: Map<NodeId, readonly number[]>;
   readonly #fences: Map<number, Fence>;
-  readonly #peers = new Map<number, Map<NodeId, Peer>>();
+  readonly #peers = new Map<OwnerClass, Map<NodeId, Peer>>();
   /** Counts the changes of the cluster map. */
   #layouts = 0;
   #advancing: Promise<void> | undefined;
 
   /** Use `openExchangeLog`. */
-  constructor(
-    deps: ExchangeLogDependencies,
-    options: ExchangeLogOptions,
-    fences: Map<number, Fence>,
-    everStores: Map<NodeId, readonly number[]>,
-  ) {
+  constructor(deps: ExchangeLogDependencies, graceMs: number, stored: StoredExchangeLog) {
     this.#deps = deps;
-    this.#graceMs = options.graceMs;
-    this.#fences = fences;
-    this.#everStores = everStores;
+    this.#graceMs = graceMs;
+    this.#fences = new Map(stored.fences);
+    this.#everStores = new Map(stored.stores);
+    for (const { peer: node, ownerClass, kept } of stored.comparisons) {
+      const peer = this.#peer(ownerClass, node);
+      peer.kept = kept;
+      peer.latest = kept.maturing.at(-1) ?? kept.relied.at(-1);
+    }
   }
 
   /** The greatest running time that anything stored here mentions. The store's own running time cannot be earlier. */
@@ -159,37 +149,29 @@ export class ExchangeLog {
     }
   }
 
-  /** Takes over a stored entry. `openExchangeLog` calls this once for each. */
-  take(node: NodeId, replication: number, kept: PeerExchanges): void {
-    const peer = this.#peer(replication, node);
-    peer.kept = kept;
-    peer.latest = kept.maturing.at(-1) ?? kept.relied.at(-1);
-  }
-
   /** A comparison with a peer over everything that is shared under this replication has just ended well. */
-  told(node: NodeId, replication: number, exchange: Omit<EndedExchange, 'endedAtMs'>): void {
+  told(node: NodeId, ownerClass: OwnerClass, exchange: Omit<EndedExchange, 'endedAtMs'>): void {
     // The present time, and not the time of the last answer, because what counts is a lower bound of its age.
     const ended = { ...exchange, endedAtMs: this.#deps.runningMs() };
-    const peer = this.#peer(replication, node);
+    const peer = this.#peer(ownerClass, node);
     this.#isStoreOf(node, ended.process.replicaId);
-    this.counters.told++;
     peer.latest = ended;
     this.#keep(peer, withEnded(peer.kept, ended, this.#graceMs));
   }
 
   /**
    * Forgets all comparisons, because keys have other owners now. Fences stay, and so does what is known of stores, except those
-   * of nodes that are no longer members. `rules`: eight bytes, as for `ExchangeStore.keepUnder`.
+   * of nodes that are no longer members.
    */
-  layoutChanged(rules: Uint8Array): void {
-    const { store, others, onError } = this.#deps;
+  ownersChanged(): void {
+    const { store, layout, onError } = this.#deps;
     this.#layouts++;
     for (const peer of this.#all()) {
       peer.latest = undefined;
       this.#keep(peer, noExchanges);
     }
-    store.putRules(rules).catch(onError);
-    const members = new Set(others());
+    store.putRules(rulesOf(layout.map)).catch(onError);
+    const members = new Set(layout.others.map(({ id }) => id));
     for (const node of this.#stores.keys()) if (!members.has(node)) this.#stores.delete(node);
   }
 
@@ -216,10 +198,7 @@ export class ExchangeLog {
     for (const peers of this.#peers.values()) {
       const peer = peers.get(node);
       if (peer === undefined) continue;
-      if (peer.latest !== undefined && !stillHolds(peer.latest, store)) {
-        peer.latest = undefined;
-        this.counters.forgotten++;
-      }
+      if (peer.latest !== undefined && !stillHolds(peer.latest, store)) peer.latest = undefined;
       this.#keep(peer, stillValid(peer.kept, store));
     }
     return undefined;
@@ -227,7 +206,7 @@ export class ExchangeLog {
 
   /** The fences around the stores of all other members. */
   fences(): readonly FencedStore[] {
-    return this.#deps.others().flatMap((node) =>
+    return this.#deps.layout.others.flatMap(({ id: node }) =>
       (this.#everStores.get(node) ?? []).flatMap((id) => {
         const fence = this.#fences.get(id);
         return fence === undefined ? [] : { node, ...fence };
@@ -238,7 +217,7 @@ export class ExchangeLog {
   /** Refuses the stores that another node refuses. Resolves when that would survive a crash. Rejects with EngineError. */
   async takeFences(told: readonly FencedStore[]): Promise<void> {
     const stored: Promise<void>[] = [];
-    for (const node of this.#deps.others()) {
+    for (const { id: node } of this.#deps.layout.others) {
       const fences = told.filter((fence) => fence.node === node);
       const before = this.#everStores.get(node) ?? [];
       const ever = [...before];
@@ -259,21 +238,18 @@ export class ExchangeLog {
   }
 
   /** What is known of these other homes together. */
-  of(replication: number, otherReplicas: readonly NodeId[]): ReplicasCompared {
+  of(ownerClass: OwnerClass, otherReplicas: readonly NodeId[]): ReplicasCompared {
     const nowMs = this.#deps.runningMs();
     let confirmedBeforeMs: number | undefined = Number.POSITIVE_INFINITY;
     let collectableBeforeMs: number | undefined = Number.POSITIVE_INFINITY;
     let deletableBeforeMs: number | undefined = Number.POSITIVE_INFINITY;
     let collectedMark = 0;
-    const peers = this.#peers.get(replication);
+    const peers = this.#peers.get(ownerClass);
     for (const replica of otherReplicas) {
       const peer = peers?.get(replica);
-      const settled = peer === undefined ? undefined : settledExchange(peer.kept, nowMs, this.#graceMs);
+      const settled = peer && settledExchange(peer.kept, nowMs, this.#graceMs);
       confirmedBeforeMs = least(confirmedBeforeMs, peer?.latest?.startedAtMs);
-      collectableBeforeMs = least(
-        collectableBeforeMs,
-        peer === undefined ? undefined : collectableBefore(peer.kept),
-      );
+      collectableBeforeMs = least(collectableBeforeMs, peer && collectableBefore(peer.kept));
       deletableBeforeMs = least(deletableBeforeMs, settled?.startedAtMs);
       collectedMark = Math.max(collectedMark, settled?.ownMark ?? 0);
     }
@@ -299,7 +275,7 @@ export class ExchangeLog {
     // The store of an id that nobody uses any more is gone, with its hints. But some node may not have greeted yet.
     return (
       !isReplica &&
-      this.#deps.others().some((node) => !otherReplicas.includes(node) && !this.#stores.has(node))
+      this.#deps.layout.others.some(({ id }) => !otherReplicas.includes(id) && !this.#stores.has(id))
     );
   }
 
@@ -328,10 +304,10 @@ export class ExchangeLog {
   }
 
   async #advanceAll(): Promise<void> {
-    const { runningMs, storedMark, store } = this.#deps;
+    const { runningMs, identity, store } = this.#deps;
     const underWhich = this.#layouts;
     for (const peer of [...this.#all()]) {
-      this.#keep(peer, withOwnMark(peer.kept, storedMark(), runningMs(), this.#graceMs));
+      this.#keep(peer, withOwnMark(peer.kept, identity.storedMark, runningMs(), this.#graceMs));
       const mature = matureExchange(peer.kept, runningMs(), this.#graceMs);
       if (mature === undefined) continue;
       const { replicaId } = mature.process;
@@ -344,7 +320,7 @@ export class ExchangeLog {
       if (this.#layouts !== underWhich) return;
       const relied = relyOn(peer.kept, mature, runningMs(), this.#graceMs);
       await store.putExchanges(
-        { peer: peer.node, replication: peer.replication, kept: relied },
+        { peer: peer.node, ownerClass: peer.ownerClass, kept: relied },
         { sync: true },
       );
       if (this.#layouts !== underWhich) return;
@@ -381,11 +357,10 @@ export class ExchangeLog {
 
   #keep(peer: Peer, kept: PeerExchanges): void {
     if (kept === peer.kept) return;
-    this.counters.forgotten += Math.max(0, peer.kept.maturing.length - kept.maturing.length);
     peer.kept = kept;
-    const { node, replication } = peer;
+    const { node, ownerClass } = peer;
     this.#deps.store
-      .putExchanges({ peer: node, replication, kept }, { sync: false })
+      .putExchanges({ peer: node, ownerClass, kept }, { sync: false })
       .catch(this.#deps.onError);
   }
 
@@ -399,15 +374,15 @@ export class ExchangeLog {
     for (const peers of this.#peers.values()) yield* peers.values();
   }
 
-  #peer(replication: number, node: NodeId): Peer {
-    let peers = this.#peers.get(replication);
+  #peer(ownerClass: OwnerClass, node: NodeId): Peer {
+    let peers = this.#peers.get(ownerClass);
     if (peers === undefined) {
       peers = new Map();
-      this.#peers.set(replication, peers);
+      this.#peers.set(ownerClass, peers);
     }
     let peer = peers.get(node);
     if (peer === undefined) {
-      peer = { node, replication, kept: noExchanges, latest: undefined };
+      peer = { node, ownerClass, kept: noExchanges, latest: undefined };
       peers.set(node, peer);
     }
     return peer;

@@ -3,30 +3,34 @@
  * each call are charged to the throttle before the next call, so the rate is kept whatever the calls turn out to be.
  */
 
-import { nodeId, type PartitionId } from '../../core/identity.ts';
+import type { PartitionId } from '../../core/identity.ts';
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import type { StoreProcess } from '../../core/membership/store-process.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
-import type { ToldStore } from '../../core/repair/complete-history.ts';
 import type { ListingPage } from '../../core/repair/listing-difference.ts';
 import type { TreeLevel } from '../../core/repair/merkle-tree.ts';
-import type { FencedStore } from '../../core/repair/store-fence.ts';
+import { sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
-import { Origin, ReplicaError_Kind, type ToldPromise } from '../../gen/kindred/peer/v1/peer.ts';
+import {
+  type ComparisonEnded,
+  Origin,
+  type ReplicaError,
+  ReplicaError_Kind,
+} from '../../gen/kindred/peer/v1/peer.ts';
 import {
   type CallBody,
+  type CallName,
+  type CallOf,
   type CallOutcome,
   callBytes,
-  type ReplyBody,
+  type ReplyTo,
   replyBytes,
 } from '../../peer-link/peer-calls.ts';
 import type { PeerLink } from '../../peer-link/peer-link.ts';
-import type { ComparedScope } from './compared-trees.ts';
+import { type RequestOutcome, typedOutcome } from '../../peer-link/peer-request.ts';
+import type { ComparedScope } from './held-partitions.ts';
 
-/** The source of a peer's answers. `PeerLink` in production. */
-export interface ExchangeLink extends Pick<PeerLink, 'peer'> {
-  /** `placedBy`: the number of the map under which the question makes sense. A peer with another map refuses it. */
-  call(body: CallBody, timeoutMs: number, callback: (outcome: CallOutcome) => void, placedBy?: number): void;
-}
+export type ExchangeLink = Pick<PeerLink, 'peer' | 'call'>;
 
 /** A call that brought no answer. */
 export interface Unanswered {
@@ -39,37 +43,10 @@ export interface Unanswered {
   readonly message: string;
 }
 
-/** What the peer holds for a key. */
-export type TheirRecord =
-  | { readonly kind: 'found'; readonly record: Uint8Array }
-  | { readonly kind: 'absent' }
-  | { readonly kind: 'damaged' }
-  | Unanswered;
-
-/** What the peer holds for a key, without the record. */
-export type TheirDigest =
-  | { readonly kind: 'found'; readonly digest: Uint8Array }
-  | { readonly kind: 'absent' }
-  | { readonly kind: 'damaged' }
-  | Unanswered;
-
-/** The result of sending a record to the peer. */
-export type TheirMerge =
-  | { readonly kind: 'merged'; readonly changed: boolean }
-  | { readonly kind: 'damaged' }
-  | Unanswered;
-
-/** What the peer has collected in a partition that this node will get: see `TombstoneStore.collected`. */
-export interface CollectedThere {
-  readonly partition: PartitionId;
-  readonly diedMicros: number;
-}
-
-/** What this node has to know about forgotten deletions, because it will get partitions from the peer. */
-export interface CollectionHistory {
-  readonly collected: readonly CollectedThere[];
-  readonly fences: readonly FencedStore[];
-}
+/** The peer's record of a key is corrupt. */
+type Corrupt = { readonly kind: 'damaged' };
+type Reply<Name extends CallName> = { readonly kind: 'reply'; readonly value: ReplyTo<Name> };
+type ErrorReply = { readonly kind: 'error'; readonly error: ReplicaError };
 
 /** A position in the log of changes that the peer keeps while somebody watches: see `TreeHashes`. */
 export interface PeerPlace {
@@ -80,9 +57,19 @@ export interface PeerPlace {
 /** What a comparison has cost so far. */
 export interface ExchangeTraffic {
   calls: number;
-  /** Upper bounds, too high by a few bytes for each call. */
-  bytesSent: number;
-  bytesReceived: number;
+  /** An upper bound that is too high by a few bytes for each call. */
+  bytesExchanged: number;
+}
+
+interface ExchangePeerDependencies {
+  readonly env: Env;
+  readonly layout: { readonly version: number };
+  readonly link: ExchangeLink;
+  readonly throttle: Throttle;
+  readonly ownerClass: OwnerClass;
+  readonly scope: ComparedScope;
+  /** Updated after each call. */
+  readonly traffic: ExchangeTraffic;
 }
 
 const callTimeoutMs = 10_000;
@@ -93,34 +80,20 @@ const attemptsMax = 5;
 const busyPauseMs = 100;
 
 export class ExchangePeer {
-  readonly traffic: ExchangeTraffic = { calls: 0, bytesSent: 0, bytesReceived: 0 };
   /** The number of the cluster map at the beginning. Answers that arrive under another map count as unanswered. */
   readonly begunUnder: number;
-  readonly #link: ExchangeLink;
-  readonly #env: Env;
-  readonly #throttle: Throttle;
-  readonly #changing: boolean;
-  readonly #mapNumber: () => number;
+  readonly #deps: ExchangePeerDependencies;
   readonly #owed = { keys: 0, bytes: 0 };
   #place: PeerPlace | undefined;
 
-  constructor(
-    link: ExchangeLink,
-    env: Env,
-    { throttle, scope }: { readonly throttle: Throttle; readonly scope: ComparedScope },
-    mapNumber: () => number,
-  ) {
-    this.#link = link;
-    this.#env = env;
-    this.#throttle = throttle;
-    this.#changing = scope === 'held';
-    this.#mapNumber = mapNumber;
-    this.begunUnder = mapNumber();
+  constructor(dependencies: ExchangePeerDependencies) {
+    this.#deps = dependencies;
+    this.begunUnder = dependencies.layout.version;
   }
 
   /** The process that answers now, and its store. Another process may lack what was compared. `undefined`: nobody answers. */
   get process(): StoreProcess | undefined {
-    const peer = this.#link.peer;
+    const peer = this.#deps.link.peer;
     if (peer === undefined) return undefined;
     const { replicaId, generation, openedAtMark } = peer;
     return { replicaId, generation, openedAtMark };
@@ -136,24 +109,19 @@ export class ExchangePeer {
 
   /** Why none of the peer's answers counts any more: there is another map. `undefined`: they count. */
   get outdated(): Unanswered | undefined {
-    if (this.#mapNumber() === this.begunUnder) return undefined;
+    if (this.#deps.layout.version === this.begunUnder) return undefined;
     const message = `the cluster map has changed: ${this.begunUnder} is not the newest any more`;
     return { kind: 'failed', why: 'other-map', message };
   }
 
   async readTree(
-    replication: number,
     level: TreeLevel,
     parents: readonly number[],
   ): Promise<
     { readonly kind: 'hashes'; readonly hashes: Uint8Array } | { readonly kind: 'not-ready' } | Unanswered
   > {
-    const reply = await this.#ask({
-      $case: 'readTree',
-      value: { replication, level, parents: [...parents], changing: this.#changing },
-    });
-    if (reply.$case === 'unanswered') return reply.value;
-    if (reply.$case !== 'treeHashes') return unexpected(reply);
+    const reply = await this.#ask('readTree', () => ({ ...this.#trees, level, parents: [...parents] }));
+    if (reply.kind !== 'reply') return failureOf(reply);
     const { ready, hashes, log, logPosition = 0 } = reply.value;
     if (!ready) return { kind: 'not-ready' };
     if (log !== undefined) this.#place = { log, position: logPosition };
@@ -161,40 +129,38 @@ export class ExchangePeer {
   }
 
   async listLeaves(
-    replication: number,
     partition: PartitionId,
     leaves: readonly number[],
     after: Uint8Array,
     limit: number,
   ): Promise<{ readonly kind: 'page'; readonly page: ListingPage } | Unanswered> {
-    const changing = this.#changing;
-    const value = { replication, partition, leaves: [...leaves], after, limit, changing };
-    const reply = await this.#ask({ $case: 'listLeaf', value });
-    if (reply.$case === 'unanswered') return reply.value;
-    if (reply.$case !== 'leafEntries') return unexpected(reply);
+    const reply = await this.#ask('listLeaf', () => ({
+      ...this.#trees,
+      partition,
+      leaves: [...leaves],
+      after,
+      limit,
+    }));
+    if (reply.kind !== 'reply') return failureOf(reply);
     this.#owed.keys += reply.value.entries.length;
     return { kind: 'page', page: reply.value };
   }
 
-  /** What the peer holds for a key, by its digest alone. Looking must cost less than repairing. */
-  async look(recordKey: Uint8Array): Promise<TheirDigest> {
+  /** Reads the peer's record of a key. With `digestOnly`, the result has a `digest` and an empty `record`. */
+  async read(
+    key: Uint8Array,
+    { digestOnly = false }: { readonly digestOnly?: boolean } = {},
+  ): Promise<
+    | { readonly kind: 'found'; readonly record: Uint8Array; readonly digest: Uint8Array }
+    | { readonly kind: 'absent' }
+    | Corrupt
+    | Unanswered
+  > {
     this.#owed.keys++;
-    const reply = await this.#ask({ $case: 'read', value: { key: recordKey, digestOnly: true } });
-    if (reply.$case === 'unanswered') return reply.value;
-    if (reply.$case === 'error') return corruptOr(reply);
-    if (reply.$case !== 'stored') return unexpected(reply);
-    const { found, digest } = reply.value;
-    return found ? { kind: 'found', digest } : { kind: 'absent' };
-  }
-
-  async read(recordKey: Uint8Array): Promise<TheirRecord> {
-    this.#owed.keys++;
-    const reply = await this.#ask({ $case: 'read', value: { key: recordKey, digestOnly: false } });
-    if (reply.$case === 'unanswered') return reply.value;
-    if (reply.$case === 'error') return corruptOr(reply);
-    if (reply.$case !== 'stored') return unexpected(reply);
-    const { found, record } = reply.value;
-    return found ? { kind: 'found', record } : { kind: 'absent' };
+    const reply = await this.#ask('read', () => ({ key, digestOnly }));
+    if (reply.kind !== 'reply') return corruptOrFailure(reply);
+    const { found, record, digest } = reply.value;
+    return found ? { kind: 'found', record, digest } : { kind: 'absent' };
   }
 
   /**
@@ -202,109 +168,98 @@ export class ExchangePeer {
    * been deleted while the call waited for the throttle, and others may have forgotten the deletion. `undefined`: there is no
    * record any more.
    */
-  async merge(recordKey: Uint8Array, newest: () => Uint8Array | undefined): Promise<TheirMerge> {
-    const origin = Origin.ORIGIN_ANTI_ENTROPY;
-    const reply = await this.#ask(() => {
+  async merge(
+    key: Uint8Array,
+    newest: () => Uint8Array | undefined,
+  ): Promise<{ readonly kind: 'merged'; readonly changed: boolean } | Corrupt | Unanswered> {
+    const reply = await this.#ask('merge', () => {
       const record = newest();
-      if (record === undefined) return undefined;
-      return { $case: 'merge', value: { key: recordKey, record, origin, sync: true, receiverMark: 0 } };
+      return record && { key, record, origin: Origin.ORIGIN_ANTI_ENTROPY, sync: true, receiverMark: 0 };
     });
-    if (reply.$case === 'unanswered') return reply.value;
-    if (reply.$case === 'error') return corruptOr(reply);
-    if (reply.$case !== 'merged') return unexpected(reply);
+    if (reply.kind !== 'reply') return corruptOrFailure(reply);
     if (!reply.value.synced) return { kind: 'failed', why: 'refused', message: 'a merge was not synced' };
     return { kind: 'merged', changed: reply.value.changed };
   }
 
   /** Makes everything durable that was compared. */
-  async end(replication: number): Promise<
-    | {
-        readonly kind: 'ended';
-        readonly storedMark: number;
-        readonly history: CollectionHistory;
-        readonly promises: readonly ToldPromise[];
-        readonly store: ToldStore;
-      }
-    | Unanswered
-  > {
-    const reply = await this.#ask({ $case: 'endComparison', value: { replication } }, endTimeoutMs);
-    if (reply.$case === 'unanswered') return reply.value;
-    if (reply.$case !== 'comparisonEnded') return unexpected(reply);
-    const { storedMark, collected, fences, promises, replica, newestEpoch, keepsHints } = reply.value;
-    const store = { replica, newestEpoch, keepsHints };
-    const history = {
-      collected: collected.map(({ partition, diedAt }) => ({
-        partition: partition as PartitionId,
-        diedMicros: diedAt,
-      })),
-      fences: fences.map(({ nodeId: node, mark, ...process }) => ({ node: nodeId(node), process, mark })),
-    };
-    return { kind: 'ended', storedMark, history, promises, store };
+  async end(): Promise<({ readonly kind: 'ended' } & ComparisonEnded) | Unanswered> {
+    const reply = await this.#ask(
+      'endComparison',
+      () => ({ replication: this.#deps.ownerClass }),
+      endTimeoutMs,
+    );
+    return reply.kind === 'reply' ? { kind: 'ended', ...reply.value } : failureOf(reply);
   }
 
-  async #ask(
-    query: CallBody | (() => CallBody | undefined),
+  /** The message fields that select the peer's trees. */
+  get #trees(): { readonly replication: number; readonly changing: boolean } {
+    return { replication: this.#deps.ownerClass, changing: this.#deps.scope === 'held' };
+  }
+
+  /** Calls `message` before each attempt, after the throttle. It returns `undefined` if there's nothing left to send. */
+  async #ask<Name extends CallName>(
+    name: Name,
+    message: () => CallOf<Name> | undefined,
     timeoutMs: number = callTimeoutMs,
-  ): Promise<ReplyBody | { readonly $case: 'unanswered'; readonly value: Unanswered }> {
+  ): Promise<Reply<Name> | ErrorReply | Unanswered> {
+    const { env, link, throttle } = this.#deps;
     for (let attempt = 1; ; attempt++) {
       const { keys, bytes } = this.#owed;
       this.#owed.keys = 0;
       this.#owed.bytes = 0;
-      await this.#throttle.take(keys, bytes);
-      const body = typeof query === 'function' ? query() : query;
-      if (body === undefined) {
-        const message = 'the record has gone meanwhile';
-        return { $case: 'unanswered', value: { kind: 'failed', why: 'refused', message } };
-      }
-      const outcome = await new Promise<CallOutcome>((resolve) => {
-        this.#link.call(body, timeoutMs, resolve, this.begunUnder);
-      });
-      this.#account(body, outcome);
-      const ending = this.outdated;
-      if (ending !== undefined) return { $case: 'unanswered', value: ending };
+      await throttle.take(keys, bytes);
+      const value = message();
+      if (value === undefined) return { kind: 'failed', why: 'refused', message: 'the record was removed' };
+      const body = { $case: name, value } as CallBody;
+      const raw = await new Promise<CallOutcome>((resolve) =>
+        link.call(body, timeoutMs, resolve, this.begunUnder),
+      );
+      this.#account(body, raw);
+      const { outdated } = this;
+      if (outdated !== undefined) return outdated;
+      const outcome = typedOutcome(name, raw);
       if (attempt < attemptsMax && isBusy(outcome)) {
-        await new Promise<void>((resolve) => {
-          this.#env.timers.after(busyPauseMs * attempt, resolve);
-        });
+        await sleep(env.timers, busyPauseMs * attempt);
         continue;
       }
-      if (outcome.kind === 'reply') return outcome.reply;
-      const message = outcome.kind === 'timed-out' ? 'no answer in time' : outcome.reason;
+      if (outcome.kind === 'reply' || outcome.kind === 'error') return outcome;
+      if (raw.kind === 'reply')
+        return { kind: 'failed', why: 'malformed', message: `${raw.reply.$case} is not a reply to ${name}` };
       const why = outcome.kind === 'not-sent' && outcome.reason === 'too-large' ? 'refused' : 'away';
-      return { $case: 'unanswered', value: { kind: 'failed', why, message } };
+      return {
+        kind: 'failed',
+        why,
+        message: outcome.kind === 'timed-out' ? 'no answer in time' : outcome.reason,
+      };
     }
   }
 
   #account(body: CallBody, outcome: CallOutcome): void {
     if (outcome.kind === 'not-sent') return;
-    const sent = callBytes(body);
-    const received = outcome.kind === 'reply' ? replyBytes(outcome.reply) : 0;
-    this.traffic.calls++;
-    this.traffic.bytesSent += sent;
-    this.traffic.bytesReceived += received;
-    this.#owed.bytes += sent + received;
+    const bytes = callBytes(body) + (outcome.kind === 'reply' ? replyBytes(outcome.reply) : 0);
+    this.#deps.traffic.calls++;
+    this.#deps.traffic.bytesExchanged += bytes;
+    this.#owed.bytes += bytes;
   }
 }
 
-function isBusy(outcome: CallOutcome): boolean {
+/** Whether the call was rejected for lack of capacity, before the peer did anything. */
+function isBusy<Name extends CallName>(outcome: RequestOutcome<Name>): boolean {
   if (outcome.kind === 'not-sent') return outcome.reason === 'queue-full';
-  if (outcome.kind !== 'reply' || outcome.reply.$case !== 'error') return false;
-  const { kind } = outcome.reply.value;
-  // The peer refused the call before it did anything.
+  if (outcome.kind !== 'error') return false;
+  const { kind } = outcome.error;
   return kind === ReplicaError_Kind.KIND_OVERLOADED || kind === ReplicaError_Kind.KIND_EXPIRED;
 }
 
-function corruptOr(reply: Extract<ReplyBody, { $case: 'error' }>): { readonly kind: 'damaged' } | Unanswered {
-  return reply.value.kind === ReplicaError_Kind.KIND_RECORD_DAMAGED ? { kind: 'damaged' } : unexpected(reply);
+function corruptOrFailure(outcome: ErrorReply | Unanswered): Corrupt | Unanswered {
+  const isCorrupt = outcome.kind === 'error' && outcome.error.kind === ReplicaError_Kind.KIND_RECORD_DAMAGED;
+  return isCorrupt ? { kind: 'damaged' } : failureOf(outcome);
 }
 
-function unexpected(reply: ReplyBody): Unanswered {
-  if (reply.$case !== 'error') {
-    return { kind: 'failed', why: 'malformed', message: `${reply.$case} is no answer to the question` };
-  }
-  const { kind, message } = reply.value;
+function failureOf(outcome: ErrorReply | Unanswered): Unanswered {
+  if (outcome.kind === 'failed') return outcome;
+  const { kind, message } = outcome.error;
   if (kind === ReplicaError_Kind.KIND_STORAGE_FAILED) return { kind: 'failed', why: 'disk', message };
   if (kind === ReplicaError_Kind.KIND_WRONG_LAYOUT) return { kind: 'failed', why: 'other-map', message };
-  const busy = kind === ReplicaError_Kind.KIND_OVERLOADED || kind === ReplicaError_Kind.KIND_EXPIRED;
-  return { kind: 'failed', why: busy ? 'away' : 'refused', message };
+  return { kind: 'failed', why: isBusy(outcome) ? 'away' : 'refused', message };
 }

@@ -4,6 +4,7 @@ import { bucketOf, ComparableReplica, keyOf } from '../../../test/support/servic
 import { compare, pair, twoMembers as two } from '../../../test/support/services/compared-pair.ts';
 import { compareBytes } from '../../core/bytes.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { RarePath } from '../../env/rare-path.ts';
 import { systemEnv } from '../../env/system-env.ts';
@@ -204,8 +205,8 @@ test('replicas of different replication are compared one after the other, and on
     await a.write(`k${i}`, 'v');
     await a.write(`k${i}`, 'v', 'wide');
   }
-  expect((await compare(a, b, { replication: 3 })).counts.keysRepaired).toBe(50);
-  const { counts } = await compare(a, b, { replication: 2 });
+  expect((await compare(a, b, { ownerClass: stableOwnerClass(3) })).counts.keysRepaired).toBe(50);
+  const { counts } = await compare(a, b, { ownerClass: stableOwnerClass(2) });
   // A third of the partitions has a and b as its two homes.
   expect(counts.keysRepaired).toBeGreaterThan(5);
   expect(counts.keysRepaired).toBeLessThan(35);
@@ -335,9 +336,12 @@ test('it waits for trees that are not complete, and ends when it is told to', as
         }
       : undefined;
   expect((await compare(a, b)).outcome).toEqual({ kind: 'not-ready', where: 'there' });
-  expect((await compare(a, b, { replication: 3 })).outcome).toEqual({ kind: 'not-ready', where: 'here' });
+  expect((await compare(a, b, { ownerClass: stableOwnerClass(3) })).outcome).toEqual({
+    kind: 'not-ready',
+    where: 'here',
+  });
   b.intercept = () => undefined;
-  expect((await compare(a, b, { isStopped: () => true })).outcome).toEqual({ kind: 'stopped' });
+  expect((await compare(a, b, { signal: AbortSignal.abort() })).outcome).toEqual({ kind: 'stopped' });
   expect(await b.contents()).toEqual(new Map());
 });
 
@@ -373,23 +377,24 @@ test('what the peer has collected is taken over before a comparison counts', asy
   const { a, b } = await pair();
   const process = { replicaId: 5, generation: 6, openedAtMark: 7 };
   b.history = {
-    collected: [{ partition: partitionId(3), diedMicros: 1.7e15 }],
-    fences: [{ node: nodeId('c'), process, mark: Number.MAX_SAFE_INTEGER }],
+    collected: [{ partition: partitionId(3), diedAt: 1.7e15 }],
+    fences: [{ nodeId: nodeId('c'), ...process, mark: Number.MAX_SAFE_INTEGER }],
+    promises: [],
   };
   expect((await compare(a, b)).outcome.kind).toBe('equal');
   expect(a.toldHistories).toEqual([b.history]);
-  const takeHistory = async (): Promise<void> => {
+  const take = async (): Promise<void> => {
     a.mapNumber = 2;
   };
-  const slow = { ...a.comparing(b), takeHistory };
+  const slow = { ...a.comparing(b), history: { take } };
   const request = {
     peer: b.id,
-    replication: 2,
+    ownerClass: stableOwnerClass(2),
     scope: 'owned' as const,
     bucket: undefined,
     dryRun: false,
     throttle: unthrottled,
-    isStopped: () => false,
+    signal: new AbortController().signal,
   };
   expect(await runExchange(slow, request, noCounts())).toMatchObject({ kind: 'failed', why: 'other-map' });
 });

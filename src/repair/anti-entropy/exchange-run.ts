@@ -6,6 +6,8 @@
 
 import { MalformedError } from '../../core/binary.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { isSameProcess, type StoreProcess } from '../../core/membership/store-process.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
@@ -13,47 +15,46 @@ import type { ToldStore } from '../../core/repair/complete-history.ts';
 import { Exchange } from '../../core/repair/exchange.ts';
 import { ListingDifference, type ListingPage } from '../../core/repair/listing-difference.ts';
 import { leavesPerPartition, partitionsPerGroup } from '../../core/repair/merkle-tree.ts';
+import { forEachConcurrently, sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
-import type { ToldPromise } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ComparedScope, ComparedTrees } from './compared-trees.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import {
-  type CollectionHistory,
   type ExchangeLink,
   ExchangePeer,
+  type ExchangeTraffic,
   type PeerPlace,
   type Unanswered,
 } from './exchange-peer.ts';
-import { handOverKey, lookAtKey, type RepairedRecords, repairKey } from './key-repair.ts';
-import type { LeafEntry } from './leaf-listing.ts';
+import type { ComparedScope } from './held-partitions.ts';
+import type { HistoryTransfer } from './history-transfer.ts';
+import {
+  handOverKey,
+  type KeyRepair,
+  type KeyRepairDependencies,
+  lookAtKey,
+  repairKey,
+} from './key-repair.ts';
+import type { ReplicaTrees } from './replica-trees.ts';
 
-export interface ExchangeRunDependencies {
+export interface ExchangeRunDependencies extends Omit<KeyRepairDependencies, 'peer'> {
   readonly env: Env;
-  readonly trees: Pick<ComparedTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
-  readonly records: RepairedRecords;
-  /** `undefined`: the node is no longer a member. */
-  readonly linkOf: (peer: NodeId) => ExchangeLink | undefined;
-  /** The number of the cluster map that this node has now. */
-  readonly mapNumber: () => number;
-  /**
-   * Makes this node refuse the hints and stores that the peer would refuse, in a way that survives a crash. Rejects with
-   * EngineError.
-   */
-  readonly takeHistory: (history: CollectionHistory) => Promise<void>;
-  /** Makes this node keep what the peer has promised to leaders of linearizable keys. Rejects with EngineError. */
-  readonly takePromises?: (replication: number, promises: readonly ToldPromise[]) => Promise<void>;
-  readonly isAged: (recordKey: Uint8Array, record: Uint8Array) => boolean;
-  /** Has a key repaired from all its replicas, because one intact copy is not enough to restore a damaged record. */
-  readonly repairLater: (recordKey: Uint8Array) => void;
+  readonly layout: Pick<ClusterLayout, 'version' | 'isMember' | 'bucketOf'>;
+  readonly trees: Pick<ReplicaTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
+  readonly peers: { background(peer: NodeId): ExchangeLink };
+  readonly history: Pick<HistoryTransfer, 'take'>;
+  /** Repairs a key from all its replicas, because one intact copy is not enough to restore a corrupt record. */
+  readonly coordinator: { repairLater(bucket: Bucket, recordKey: Uint8Array): void };
 }
 
 export interface ExchangeRequest {
   readonly peer: NodeId;
-  readonly replication: number;
-  readonly scope: ComparedScope;
+  readonly ownerClass: OwnerClass;
+  /** Defaults to `owned`. */
+  readonly scope?: ComparedScope;
   /** Only keys of this bucket are repaired. `undefined`: all. */
-  readonly bucket: string | undefined;
+  readonly bucket?: string | undefined;
   /** Count what differs, and change nothing. */
-  readonly dryRun: boolean;
+  readonly dryRun?: boolean;
   /** Compare only these keys, because the others are known to be equal. `undefined`: all shared keys. */
   readonly keys?: readonly Uint8Array[] | undefined;
   /** Only the peer has to hold everything that this node holds, and not the other way round. */
@@ -64,12 +65,14 @@ export interface ExchangeRequest {
    */
   readonly mayLeaveKeys?: boolean;
   readonly throttle: Throttle;
-  /** Called between steps. True ends the comparison early. */
-  readonly isStopped: () => boolean;
+  /** Ends the exchange at its next step. */
+  readonly signal: AbortSignal;
+  /** The same, for a caller that has no signal. */
+  readonly isStopped?: () => boolean;
 }
 
 /** What a comparison has done so far. */
-export interface ExchangeCounts {
+export interface ExchangeCounts extends ExchangeTraffic {
   /** 0 to 1. */
   progress: number;
   partitionsCompared: number;
@@ -80,8 +83,6 @@ export interface ExchangeCounts {
   keysRepaired: number;
   /** Keys that could not be repaired by the two alone. */
   keysLeft: number;
-  bytesExchanged: number;
-  calls: number;
 }
 
 export type ExchangeOutcome =
@@ -122,9 +123,9 @@ export async function runExchange(
   request: ExchangeRequest,
   counts: ExchangeCounts,
 ): Promise<ExchangeOutcome> {
-  const link = dependencies.linkOf(request.peer);
-  if (link === undefined) return { kind: 'failed', why: 'away', message: 'no member any more' };
-  return await new ExchangeRun(dependencies, request, counts, link).run();
+  if (!dependencies.layout.isMember(request.peer))
+    return { kind: 'failed', why: 'away', message: 'not a member' };
+  return await new ExchangeRun(dependencies, request, counts).run();
 }
 
 /** The counts of a comparison that has not begun. */
@@ -157,31 +158,29 @@ class ExchangeRun {
   /** An error that a lane threw: the disk has failed, or there is a bug. */
   #thrown: { readonly error: unknown } | undefined;
 
-  constructor(
-    dependencies: ExchangeRunDependencies,
-    request: ExchangeRequest,
-    counts: ExchangeCounts,
-    link: ExchangeLink,
-  ) {
+  constructor(dependencies: ExchangeRunDependencies, request: ExchangeRequest, counts: ExchangeCounts) {
     this.#deps = dependencies;
     this.#request = request;
     this.#counts = counts;
-    const { env, trees, mapNumber } = dependencies;
-    this.#peer = new ExchangePeer(link, env, request, mapNumber);
-    this.#shared = trees.sharedPartitions(request.peer, request.replication, request.scope);
+    const { env, layout, trees, peers } = dependencies;
+    const { peer, ownerClass, scope = 'owned', throttle } = request;
+    // A retry may reuse `counts`, and must not report the traffic of the earlier attempt again.
+    const traffic = Object.assign(counts, { calls: 0, bytesExchanged: 0 });
+    const link = peers.background(peer);
+    this.#peer = new ExchangePeer({ env, layout, link, throttle, ownerClass, scope, traffic });
+    this.#shared = trees.sharedPartitions(peer, ownerClass, scope);
   }
 
   async run(): Promise<ExchangeOutcome> {
     const { trees, env } = this.#deps;
-    const { replication, dryRun, bucket, keys, mayLeaveKeys = false } = this.#request;
-    if (keys === undefined && !trees.ready(replication)) return { kind: 'not-ready', where: 'here' };
+    const { ownerClass, dryRun, bucket, keys, mayLeaveKeys = false } = this.#request;
+    if (keys === undefined && !trees.ready(ownerClass)) return { kind: 'not-ready', where: 'here' };
     const process = this.#peer.process;
     if (process === undefined) return { kind: 'failed', why: 'away', message: 'not connected' };
     try {
       await (keys === undefined ? this.#walk() : this.#repair(keys, undefined));
     } finally {
       await Promise.all(this.#workers);
-      this.#count();
     }
     if (this.#thrown !== undefined) throw this.#thrown.error;
     if (this.#ending !== undefined) return this.#ending;
@@ -189,26 +188,23 @@ class ExchangeRun {
     const isLeft = this.#counts.keysLeft > 0 && !mayLeaveKeys;
     if (dryRun || bucket !== undefined || isLeft) return { kind: 'looked' };
     // Rare path, safe: clients may write at any time between the first question and the last.
-    if (env.rarePath('comparison-ends-late'))
-      await new Promise<void>((resolve) => env.timers.after(lateMs, resolve));
-    const ended = await this.#peer.end(replication);
-    this.#count();
+    if (env.rarePath('comparison-ends-late')) await sleep(env.timers, lateMs);
+    const ended = await this.#peer.end();
     if (ended.kind === 'failed') return ended;
     const now = this.#peer.process;
     if (now === undefined || !isSameProcess(now, process)) {
       // What was compared with the former process may not have survived its end.
       return { kind: 'failed', why: 'away', message: 'the peer started again during the comparison' };
     }
-    const { collected, fences } = ended.history;
-    if (collected.length > 0 || fences.length > 0) await this.#deps.takeHistory(ended.history);
-    if (ended.promises.length > 0) await this.#deps.takePromises?.(replication, ended.promises);
+    await this.#deps.history.take(ownerClass, ended);
+    const { storedMark, replica, newestEpoch, keepsHints } = ended;
     return (
       this.#peer.outdated ?? {
         kind: 'equal',
-        storedMark: ended.storedMark,
+        storedMark,
         process,
         mapNumber: this.#peer.begunUnder,
-        store: ended.store,
+        store: { replica, newestEpoch, keepsHints },
         place: this.#peer.place,
         left: this.#left.size === 0 ? undefined : this.#left,
       }
@@ -216,14 +212,14 @@ class ExchangeRun {
   }
 
   get #isOver(): boolean {
-    if (this.#request.isStopped()) this.#ending ??= { kind: 'stopped' };
+    if (this.#request.signal.aborted || this.#request.isStopped?.()) this.#ending ??= { kind: 'stopped' };
     this.#ending ??= this.#peer.outdated;
     return this.#ending !== undefined || this.#thrown !== undefined;
   }
 
   async #walk(): Promise<void> {
     const { trees } = this.#deps;
-    const { peer, replication, scope } = this.#request;
+    const { peer, ownerClass, scope = 'owned' } = this.#request;
     const shared = this.#shared;
     if (shared.length === 0) return;
     const exchange = new Exchange({
@@ -241,13 +237,12 @@ class ExchangeRun {
       const { level } = step;
       // The walk uses indexes into the list of shared partitions, while messages contain their numbers.
       const parents = level === 3 ? step.parents.map((place) => shared[place] as number) : step.parents;
-      const theirs = await this.#peer.readTree(replication, level, parents);
-      this.#count();
+      const theirs = await this.#peer.readTree(level, parents);
       if (theirs.kind === 'failed') return this.#end(theirs);
       if (theirs.kind === 'not-ready') return this.#end({ kind: 'not-ready', where: 'there' });
       // Under another map the two nodes share other partitions.
       if (this.#isOver) return;
-      const own = trees.hashes(peer, replication, scope, level, parents);
+      const own = trees.hashes(peer, ownerClass, scope, level, parents);
       if (own === undefined) return this.#end({ kind: 'not-ready', where: 'here' });
       if (!exchange.told(own, theirs.hashes)) {
         const message = `${theirs.hashes.length} bytes of hashes instead of ${own.length}`;
@@ -281,8 +276,7 @@ class ExchangeRun {
         await this.#repair(step.keys, partition);
         continue;
       }
-      const page = await this.#page(step.side, partition, leaves, step.after ?? nothing);
-      this.#count();
+      const page = await this.#page(step.side, partition, leaves, step.after ?? new Uint8Array(0));
       if (page.kind === 'failed') return this.#end(page);
       if (!difference.give(step.side, page.page)) {
         return this.#end({ kind: 'failed', why: 'malformed', message: 'a listing that does not ascend' });
@@ -296,45 +290,36 @@ class ExchangeRun {
     leaves: readonly number[],
     after: Uint8Array,
   ): Promise<{ readonly kind: 'page'; readonly page: ListingPage } | Unanswered> {
-    const { replication } = this.#request;
+    const { ownerClass } = this.#request;
     const { env, trees } = this.#deps;
     // Rare path, safe: the next page begins after the last key of this one, whatever it holds.
     const limit = env.rarePath('comparison-page-of-one') ? 1 : pageKeys;
-    if (side === 'theirs') return await this.#peer.listLeaves(replication, partition, leaves, after, limit);
-    const own = await trees.leafEntries(replication, partition, leaves, after, limit);
-    return { kind: 'page', page: { entries: own.entries.map(listedKey), more: own.more } };
+    if (side === 'theirs') return await this.#peer.listLeaves(partition, leaves, after, limit);
+    return { kind: 'page', page: await trees.leafEntries(ownerClass, partition, leaves, after, limit) };
   }
 
   async #repair(keys: readonly Uint8Array[], partition: PartitionId | undefined): Promise<void> {
     const { bucket } = this.#request;
     const chosen = bucket === undefined ? keys : keys.filter((key) => bucketNameOf(key) === bucket);
-    let next = 0;
-    const worker = async (): Promise<void> => {
-      while (next < chosen.length && !this.#isOver)
-        await this.#repairKey(chosen[next++] as Uint8Array, partition);
-    };
-    const workers = Array.from({ length: Math.min(keysMax, chosen.length) }, worker);
-    // Waits for all of them before it throws an error, so that nothing continues after the caller has heard of it.
-    const results = await Promise.allSettled(workers);
-    for (const result of results) if (result.status === 'rejected') throw result.reason;
+    await forEachConcurrently(chosen, Math.min(keysMax, chosen.length), (key) =>
+      this.#repairKey(key, partition),
+    );
   }
 
   async #repairKey(recordKey: Uint8Array, partition: PartitionId | undefined): Promise<void> {
-    const { records, isAged, repairLater } = this.#deps;
+    if (this.#isOver) return;
+    const { records, tombstones, layout, coordinator } = this.#deps;
     const counts = this.#counts;
     const { dryRun, handsOver } = this.#request;
     const repairOne = dryRun ? lookAtKey : handsOver === true ? handOverKey : repairKey;
-    let repair: Awaited<ReturnType<typeof repairKey>>;
+    let repair: KeyRepair;
     try {
-      const dependencies = { records, peer: this.#peer, isAged };
-      repair = await repairOne(dependencies, recordKey);
+      repair = await repairOne({ records, peer: this.#peer, tombstones }, recordKey);
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
       // A record that cannot be decoded, or a key of no bucket. Two replicas cannot agree on it.
       this.#leave(partition);
       return;
-    } finally {
-      this.#count();
     }
     switch (repair.kind) {
       case 'equal':
@@ -343,10 +328,12 @@ class ExchangeRun {
         counts.keysDiffering++;
         if (!dryRun) counts.keysRepaired++;
         return;
-      case 'damaged':
+      case 'damaged': {
         this.#leave(partition);
-        if (!dryRun) repairLater(recordKey);
+        const bucket = layout.bucketOf(recordKey);
+        if (!dryRun && bucket !== undefined) coordinator.repairLater(bucket, recordKey);
         return;
+      }
       case 'failed':
         if (repair.why !== 'refused') return this.#end(repair);
         // The problem is this record and not the peer: it is too large to send, or the peer may not store it. Other keys can go on.
@@ -365,16 +352,4 @@ class ExchangeRun {
   #end(ending: Ending): void {
     this.#ending ??= ending;
   }
-
-  #count(): void {
-    const { bytesSent, bytesReceived, calls } = this.#peer.traffic;
-    this.#counts.bytesExchanged = bytesSent + bytesReceived;
-    this.#counts.calls = calls;
-  }
-}
-
-const nothing = new Uint8Array(0);
-
-function listedKey({ recordKey, digest }: LeafEntry): { key: Uint8Array; digest: Uint8Array } {
-  return { key: recordKey, digest: digest === 'damaged' ? nothing : digest };
 }

@@ -1,9 +1,11 @@
 import { crc32 } from 'node:zlib';
 import { beforeEach, expect, test } from 'vitest';
 import { nodeId } from '../../core/identity.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import type { HandshakeStore } from '../../core/membership/store-process.ts';
 import type { FencedStore } from '../../core/repair/store-fence.ts';
 import { systemEnv } from '../../env/system-env.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { GroupCommit } from '../../storage/engines/group-commit.ts';
 import { openMemoryEngine } from '../../storage/engines/memory.ts';
 import { ExchangeStore } from '../../storage/stores/exchange-store.ts';
@@ -11,7 +13,7 @@ import { type ExchangeLog, openExchangeLog } from './exchange-log.ts';
 
 const graceMs = 1_600;
 const n3 = nodeId('n3');
-const replication = 3;
+const ownerClass = stableOwnerClass(3);
 
 let nowMs: number;
 let mark: number;
@@ -31,10 +33,16 @@ function open(): Promise<ExchangeLog> {
   const onError = (error: unknown): void => {
     throw error;
   };
-  return openExchangeLog(
-    { store, runningMs: () => nowMs, storedMark: () => mark++, others: () => [nodeId('n2'), n3], onError },
-    { graceMs },
-  );
+  const identity = {
+    get storedMark() {
+      return mark++;
+    },
+  };
+  const layout = {
+    map: { number: 1, origin: '' },
+    others: [{ id: 'n2' }, { id: n3 }],
+  } as unknown as ClusterLayout;
+  return openExchangeLog({ store, runningMs: () => nowMs, identity, layout, onError }, graceMs);
 }
 
 let generation = 0;
@@ -45,7 +53,7 @@ function opened(replicaId: number, openedAtMark: number, over: Partial<Handshake
 /** A comparison with the process ends well, and collection comes to rely on it. */
 async function relyOn(process: HandshakeStore, peerMark: number): Promise<void> {
   const relied = log.counters.reliedOn;
-  log.told(n3, replication, { startedAtMs: nowMs, process, peerMark });
+  log.told(n3, ownerClass, { startedAtMs: nowMs, process, peerMark });
   for (let step = 0; step < 3; step++) {
     nowMs += graceMs / 2;
     await log.advance();
@@ -84,7 +92,7 @@ test('nor one that was only ever seen, before a restart of this node', async () 
 test('a store that took a new id over its data is not fenced with the id that it had', async () => {
   const first = opened(1, 0);
   log.greeted(n3, first);
-  log.told(n3, replication, { startedAtMs: nowMs, process: first, peerMark: 100 });
+  log.told(n3, ownerClass, { startedAtMs: nowMs, process: first, peerMark: 100 });
   const copy = opened(2, 120, { formerReplicaId: 1, formerMark: 120 });
   log.greeted(n3, copy);
   // What was compared with the first is relied on.

@@ -10,6 +10,7 @@ import {
   TreeNode,
 } from '../../../test/support/services/tree-node.ts';
 import { partitionId } from '../../core/identity.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { recordKeyOf } from '../../core/layout/record-key.ts';
 import { partitionOf } from '../../core/layout/token.ts';
 import { loadHash64 } from '../../env/xxhash.ts';
@@ -56,14 +57,14 @@ test('under a new map the trees of partitions that stay go on, new ones are read
     await node.commit.flush();
   }
   expect(await storedCopies(engine)).toEqual([0, 1]);
-  const sharedBefore = node.trees.sharedPartitions(peer, 3, 'held');
+  const sharedBefore = node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held');
   expect(sharedBefore).toEqual([0, 1]);
 
   held.now = [1, 2, 3];
   node.trees.layoutChanged();
   expect(node.trees.ready(3)).toBe(false);
   expect(node.trees.progress).toMatchObject({ partitions: 3, unbuilt: 2, stored: 1 });
-  expect(node.trees.sharedPartitions(peer, 3, 'held')).toEqual([1, 2, 3]);
+  expect(node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held')).toEqual([1, 2, 3]);
   // While the new ones are read, writes go on.
   await fill(node, 30);
   await expectTrue(node);
@@ -83,13 +84,13 @@ test('the comparisons of a change bring to a node nothing that it has handed ove
   const layout = layoutOf({ now: [0, 1] });
   layout.ownedPartitions = (_, node) => (node === peer ? [0, 2, 3] : [0]).map(partitionId);
   const node = await TreeNode.open(new ControlledEngine(), { layout });
-  expect(node.trees.sharedPartitions(peer, 3, 'held')).toEqual([0]);
-  expect(node.trees.sharedPartitions(peer, 3, 'held-by-peer')).toEqual([0]);
-  expect(node.trees.sharedPartitions(peer, 3, 'owned')).toEqual([0]);
+  expect(node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held')).toEqual([0]);
+  expect(node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held-by-peer')).toEqual([0]);
+  expect(node.trees.sharedPartitions(peer, stableOwnerClass(3), 'owned')).toEqual([0]);
   layout.ownedPartitions = (_, node) => (node === peer ? [0, 1, 2, 3] : [0]).map(partitionId);
   node.trees.layoutChanged();
-  expect(node.trees.sharedPartitions(peer, 3, 'held')).toEqual([0, 1]);
-  expect(node.trees.sharedPartitions(peer, 3, 'held-by-peer')).toEqual([0]);
+  expect(node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held')).toEqual([0, 1]);
+  expect(node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held-by-peer')).toEqual([0]);
 });
 
 test('a partition that comes, goes and comes while it is read has the right trees in the end', async () => {

@@ -5,22 +5,59 @@
 
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { inBoth } from '../../core/layout/partition-lists.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
 import { PartitionTree, type PartitionTrees, TreeTable } from '../../core/repair/merkle-tree.ts';
 import { BucketTrees } from './bucket-trees.ts';
-import type { ComparedScope } from './compared-trees.ts';
-import { assignAll, emptyPartition, type HeldPartition, isComplete } from './held-partition.ts';
+import type { TreeRebuild } from './tree-rebuild.ts';
+
+/**
+ * Which partitions a comparison covers.
+ *
+ * - `owned`: those that both nodes own.
+ * - `held`: those that the peer owns and that this node owns, will get, or has to hand over. A node compares these during a
+ *   change of owners. Any other comparison would give back to a node what it has just handed over.
+ * - `held-by-peer`: the same with the roles exchanged.
+ */
+export type ComparedScope = 'owned' | 'held' | 'held-by-peer';
+
+/** The trees of one partition. */
+export interface HeldPartition {
+  readonly id: PartitionId;
+  /** The trees that this node has to keep complete: those with a replication for which it holds the partition. */
+  replicaIn: readonly number[];
+  /** One for each replication. */
+  trees: readonly PartitionTree[];
+  /** The index of this partition in the tables. */
+  slot: number;
+  /** All records were read, and every change since then was applied. */
+  built: boolean;
+  /** Buckets whose records, if there are any, the trees count in the wrong place. */
+  doubted: readonly string[];
+  /** A copy of the trees is stored, or queued for the disk. */
+  stored: boolean;
+  /** The number of the last look for quiet partitions before the last change. */
+  changedAt: number;
+  /** Some of what the trees count may not be on stable storage. */
+  unsynced: boolean;
+  /** The keys of the records that were damaged when the partition was last read: see `TreeRebuild`. */
+  damaged: ReadonlySet<string> | undefined;
+  /** The partition is being read. If this is another object by then, the reading is outdated. */
+  rebuild: TreeRebuild | undefined;
+  /** Resolves when the records that are being dropped are gone. */
+  emptying: Promise<void> | undefined;
+}
 
 export interface HeldPartitionsDependencies {
   readonly self: NodeId;
   readonly hash64: Hash64;
-  /** All present buckets. */
+  /** All present buckets. `replication` holds the owner class. */
   readonly buckets: ReadonlyMap<string, Pick<Bucket, 'replication'>>;
   /** The partitions of which a node owns a copy, will get one, or still has to hand one over, ascending. */
-  readonly heldPartitions: (replication: number, node: NodeId) => readonly PartitionId[];
+  readonly heldPartitions: (ownerClass: OwnerClass, node: NodeId) => readonly PartitionId[];
   /** The partitions that a node owns now, ascending. */
-  readonly ownedPartitions: (replication: number, node: NodeId) => readonly PartitionId[];
+  readonly ownedPartitions: (ownerClass: OwnerClass, node: NodeId) => readonly PartitionId[];
 }
 
 /** What a new map means for stored copies of trees. */
@@ -96,24 +133,24 @@ export class HeldPartitions {
     for (const tree of held.replicaIn) this.#incomplete[tree] = (this.#incomplete[tree] as number) - 1;
   }
 
-  /** Notes that nothing is left of the buckets with these replications. */
-  empty({ trees }: HeldPartition, replications: readonly number[]): void {
-    for (const replication of replications) {
-      const tree = this.#buckets.ofReplication(replication);
+  /** Notes that nothing is left of the buckets of these owner classes. */
+  empty({ trees }: HeldPartition, ownerClasses: readonly number[]): void {
+    for (const ownerClass of ownerClasses) {
+      const tree = this.#buckets.ofClass(ownerClass);
       if (tree !== undefined) trees[tree]?.assign(new PartitionTree());
     }
   }
 
   /** The partitions that this node shares with another one, ascending. Under one map this is always the same array. */
-  sharedWith(peer: NodeId, replication: number, scope: ComparedScope): readonly PartitionId[] {
-    const tree = this.#buckets.ofReplication(replication);
+  sharedWith(peer: NodeId, ownerClass: OwnerClass, scope: ComparedScope): readonly PartitionId[] {
+    const tree = this.#buckets.ofClass(ownerClass);
     const { self, heldPartitions, ownedPartitions } = this.#deps;
     if (tree === undefined || peer === self) return [];
-    const name = `${replication} ${scope} ${peer}`;
+    const name = `${ownerClass} ${scope} ${peer}`;
     let shared = this.#shared.get(name);
     if (shared === undefined) {
-      const own = (scope === 'held' ? heldPartitions : ownedPartitions)(replication, self);
-      const theirs = (scope === 'held-by-peer' ? heldPartitions : ownedPartitions)(replication, peer);
+      const own = (scope === 'held' ? heldPartitions : ownedPartitions)(ownerClass, self);
+      const theirs = (scope === 'held-by-peer' ? heldPartitions : ownedPartitions)(ownerClass, peer);
       shared = inBoth(own, theirs);
       // Only members hold anything, so their number limits the size.
       if (theirs.length > 0) this.#shared.set(name, shared);
@@ -126,7 +163,7 @@ export class HeldPartitions {
     const [buckets, byId, all, lists] = [this.#buckets, this.#byId, this.#all, this.#lists];
     const { self, heldPartitions } = this.#deps;
     this.#buckets = new BucketTrees(this.#deps.buckets, this.#deps.hash64);
-    this.#lists = this.#buckets.replications.map((replication) => heldPartitions(replication, self));
+    this.#lists = this.#buckets.ownerClasses.map((ownerClass) => heldPartitions(ownerClass, self));
     this.#shared.clear();
     const doubted = this.#buckets.differingFrom(buckets);
     // Most new maps change neither, because they only begin the next step of a change. Clients wait meanwhile, so this has to be
@@ -141,7 +178,7 @@ export class HeldPartitions {
       held.doubted = [...new Set([...held.doubted, ...doubted])];
       held.rebuild = undefined;
     }
-    this.#incomplete = this.#buckets.replications.map(
+    this.#incomplete = this.#buckets.ownerClasses.map(
       (_, tree) => this.#all.filter((held) => held.replicaIn.includes(tree) && !isComplete(held)).length,
     );
     return { gone, areRulesNew: doubted.length > 0 };
@@ -167,8 +204,8 @@ export class HeldPartitions {
   /** Makes new tables, and copies into them the trees of the partitions that stay. */
   #takeTreesAlong(bucketsBefore: BucketTrees, before: readonly (HeldPartition | undefined)[]): void {
     const tablesBefore = this.#tables;
-    const tables = this.#buckets.replications.map(() => new TreeTable(this.#all.length));
-    const treesBefore = this.#buckets.replications.map((each) => bucketsBefore.ofReplication(each));
+    const tables = this.#buckets.ownerClasses.map(() => new TreeTable(this.#all.length));
+    const treesBefore = this.#buckets.ownerClasses.map((each) => bucketsBefore.ofClass(each));
     const wasHeld = ({ id }: HeldPartition): boolean => before[id] !== undefined;
     for (const [tree, table] of tables.entries()) {
       const treeBefore = treesBefore[tree];
@@ -214,4 +251,34 @@ function areEqual(
       return list.length === other.length && list.every((partition, place) => partition === other[place]);
     })
   );
+}
+
+/** The state before anything is read or written. */
+function emptyPartition(id: PartitionId): HeldPartition {
+  return {
+    id,
+    replicaIn: [],
+    trees: [],
+    slot: 0,
+    built: false,
+    doubted: [],
+    stored: false,
+    // Before the first look, so that a partition that is never written is quiet from the start.
+    changedAt: -1,
+    // What an earlier run wrote may have reached only the operating system.
+    unsynced: true,
+    damaged: undefined,
+    rebuild: undefined,
+    emptying: undefined,
+  };
+}
+
+/** Whether the trees count every record in the right place. */
+export function isComplete({ built, doubted }: HeldPartition): boolean {
+  return built && doubted.length === 0;
+}
+
+/** Copies the contents of `others` into `trees`. */
+export function assignAll(trees: readonly PartitionTree[], others: readonly PartitionTree[]): void {
+  for (const [at, tree] of trees.entries()) tree.assign(others[at] as PartitionTree);
 }

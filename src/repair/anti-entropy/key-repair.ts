@@ -10,6 +10,7 @@ import { isLinearizableRecord } from '../../core/linearizable/linearizable-recor
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
+import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
 import type { ExchangePeer, Unanswered } from './exchange-peer.ts';
 
 /** The part of this node's replica that a repair needs. Throws and rejects with EngineError. */
@@ -36,8 +37,7 @@ export type KeyRepair =
 export interface KeyRepairDependencies {
   readonly records: RepairedRecords;
   readonly peer: ExchangePeer;
-  /** Whether a record consists only of deletions so old that replicas may have collected it. */
-  readonly isAged: (recordKey: Uint8Array, record: Uint8Array) => boolean;
+  readonly tombstones: Pick<TombstonePolicy, 'isAged'>;
 }
 
 /**
@@ -45,22 +45,24 @@ export interface KeyRepairDependencies {
  * only the peer holds has not aged. Rejects with EngineError.
  */
 export async function lookAtKey(
-  { records, peer, isAged }: KeyRepairDependencies,
+  { records, peer, tombstones }: KeyRepairDependencies,
   recordKey: Uint8Array,
 ): Promise<KeyRepair> {
-  const theirs = await peer.look(recordKey);
+  const theirs = await peer.read(recordKey, { digestOnly: true });
   if (theirs.kind === 'failed') return theirs;
   const own = records.readStored(recordKey);
   if (theirs.kind === 'damaged' || own.kind === 'damaged') return { kind: 'damaged' };
   if (own.kind === 'absent') return { kind: theirs.kind === 'absent' ? 'equal' : 'repaired' };
   const isEqual =
-    theirs.kind === 'found' ? equalBytes(digest64(own.record), theirs.digest) : isAged(recordKey, own.record);
+    theirs.kind === 'found'
+      ? equalBytes(digest64(own.record), theirs.digest)
+      : tombstones.isAged(recordKey, own.record);
   return { kind: isEqual ? 'equal' : 'repaired' };
 }
 
 /** Repairs one key. Rejects with EngineError, or with MalformedError if the peer sent an invalid record. */
 export async function repairKey(
-  { records, peer, isAged }: KeyRepairDependencies,
+  { records, peer, tombstones }: KeyRepairDependencies,
   recordKey: Uint8Array,
 ): Promise<KeyRepair> {
   const theirs = await peer.read(recordKey);
@@ -69,9 +71,9 @@ export async function repairKey(
   if (theirs.kind === 'damaged' || before.kind === 'damaged') return { kind: 'damaged' };
   if (isSame(before, theirs)) return { kind: 'equal' };
   // What one side has collected must not come back from the other, which has simply not collected it yet.
-  if (theirs.kind === 'absent' && before.kind === 'found' && isAged(recordKey, before.record))
+  if (theirs.kind === 'absent' && before.kind === 'found' && tombstones.isAged(recordKey, before.record))
     return { kind: 'equal' };
-  if (before.kind === 'absent' && theirs.kind === 'found' && isAged(recordKey, theirs.record))
+  if (before.kind === 'absent' && theirs.kind === 'found' && tombstones.isAged(recordKey, theirs.record))
     return { kind: 'equal' };
 
   let changed = false;

@@ -1,5 +1,7 @@
 import { expect, test } from 'vitest';
 import { partitionId } from '../../core/identity.ts';
+import type { Logger } from '../../observe/log.ts';
+import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import { LostRecords } from './lost-records.ts';
 
 const place = { recordKey: Buffer.from('default\0k'), partition: partitionId(3) };
@@ -9,20 +11,30 @@ function setUp() {
   const state = { nowMs: 0, mark: 70, isCorrupt: true, log: [] as string[] };
   const records = new LostRecords(
     {
-      isCorrupt: () => state.isCorrupt,
-      remove: () => {
-        state.log.push('remove');
-        return state.isCorrupt;
+      replica: {
+        isCorrupt: () => state.isCorrupt,
+        removeCorrupt: () => {
+          state.log.push('remove');
+          return state.isCorrupt;
+        },
       },
       index: {
         raiseCollected: async (partition, { mark, diedMicros }) => {
           state.log.push(`raise ${partition} to ${mark} and ${diedMicros}`);
         },
       },
-      storedMark: () => state.mark,
-      hybridMicros: () => state.mark * 10,
-      runningMs: () => state.nowMs,
-      onGivenUp: () => state.log.push('given up'),
+      identity: {
+        get storedMark() {
+          return state.mark;
+        },
+        running: { now: () => state.nowMs },
+      } as IdentityStore,
+      clock: {
+        get now() {
+          return state.mark * 10;
+        },
+      },
+      log: { error: () => state.log.push('given up') } as unknown as Logger,
     },
     graceMs,
   );

@@ -4,7 +4,10 @@
  */
 
 import { mapKeyOf } from '../../core/bytes.ts';
+import type { HybridClock } from '../../core/causality/clocks.ts';
 import type { PartitionId } from '../../core/identity.ts';
+import type { Logger } from '../../observe/log.ts';
+import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
 
 /** The part of a record's place that is needed here. */
@@ -14,18 +17,12 @@ export interface LostPlace {
 }
 
 export interface LostRecordsDependencies<Place extends LostPlace> {
-  /** Whether the record on the disk is damaged, and no change is on its way to replace it. Throws EngineError. */
-  readonly isCorrupt: (place: Place) => boolean;
-  /** Removes the record if it is still damaged. Throws EngineError. */
-  readonly remove: (place: Place) => boolean;
+  readonly log: Logger;
+  /** Both methods throw EngineError, and return false if a valid record is on disk or queued for it. */
+  readonly replica: { isCorrupt(place: Place): boolean; removeCorrupt(place: Place): boolean };
   readonly index: Pick<TombstoneStore, 'raiseCollected'>;
-  /** The newest mark that this store holds on stable storage. */
-  readonly storedMark: () => number;
-  /** The hybrid clock. */
-  readonly hybridMicros: () => number;
-  /** Running time of the store. */
-  readonly runningMs: () => number;
-  readonly onGivenUp: (place: Place) => void;
+  readonly identity: Pick<IdentityStore, 'storedMark' | 'running'>;
+  readonly clock: Pick<HybridClock, 'now'>;
 }
 
 /** The most keys that may be given up soon. More have to wait for their turn. */
@@ -49,9 +46,9 @@ export class LostRecords<Place extends LostPlace> {
    * collection. A newer hint may be the only copy of a write at ANY. Rejects with EngineError.
    */
   async lost(place: Place): Promise<void> {
-    const { isCorrupt, remove, index, storedMark, hybridMicros, runningMs, onGivenUp } = this.#deps;
+    const { log, replica, index, identity, clock } = this.#deps;
     const name = mapKeyOf(place.recordKey);
-    if (!isCorrupt(place)) {
+    if (!replica.isCorrupt(place)) {
       this.#found.delete(name);
       return;
     }
@@ -59,15 +56,17 @@ export class LostRecords<Place extends LostPlace> {
     if (first === undefined) {
       if (this.#found.size < keysMax)
         this.#found.set(name, {
-          atMs: runningMs(),
-          collected: { mark: storedMark(), diedMicros: hybridMicros() },
+          atMs: identity.running.now(),
+          collected: { mark: identity.storedMark, diedMicros: clock.now },
         });
       return;
     }
-    if (runningMs() - first.atMs < this.#graceMs / 2) return;
+    if (identity.running.now() - first.atMs < this.#graceMs / 2) return;
     this.#found.delete(name);
     await index.raiseCollected(place.partition, first.collected);
-    if (remove(place)) onGivenUp(place);
+    if (!replica.removeCorrupt(place)) return;
+    const recordKey = Buffer.from(place.recordKey).toString('base64');
+    log.error({ recordKey }, 'a damaged record was given up: no other replica holds anything of its key');
   }
 
   /**

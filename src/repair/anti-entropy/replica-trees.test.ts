@@ -12,10 +12,11 @@ import {
   TreeNode,
 } from '../../../test/support/services/tree-node.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
+import type { ListedKey } from '../../core/repair/listing-difference.ts';
 import { leafOf, leavesPerPartition, type TreeLevel } from '../../core/repair/merkle-tree.ts';
 import { digest64, loadHash64 } from '../../env/xxhash.ts';
 import { BucketTrees } from './bucket-trees.ts';
-import type { LeafEntry } from './leaf-listing.ts';
 
 const hash64 = await loadHash64();
 const synced = { sync: true };
@@ -62,7 +63,7 @@ test('an empty store is ready at once, one with records after they were read', a
   const next = new TreeNode(engine);
   await next.trees.open();
   expect(next.trees.ready(2)).toBe(false);
-  expect(next.trees.hashes(peer, 3, 'held', 0, [])).toBeUndefined();
+  expect(next.trees.hashes(peer, stableOwnerClass(3), 'held', 0, [])).toBeUndefined();
   next.trees.start();
   await expectTrue(next);
   expect(next.trees.ready(2)).toBe(true);
@@ -169,7 +170,7 @@ test('a record that was damaged is missed by its tree once anybody has met it, a
   expect(node.leaves()).not.toEqual(before);
   expect(node.repaired).toEqual([place.partition]);
   const listed = await listing(node, place);
-  expect(listed.find(({ recordKey }) => key.equals(recordKey))?.digest).toBe('damaged');
+  expect(listed.find((entry) => key.equals(entry.key))?.digest).toHaveLength(0);
   await node.rest();
 
   // What was met once is not read again and again.
@@ -199,9 +200,15 @@ test('a record that is damaged while another one of its partition still waits fo
   }
 });
 
-async function listing(node: TreeNode, place: BucketPlace): Promise<readonly LeafEntry[]> {
+async function listing(node: TreeNode, place: BucketPlace): Promise<readonly ListedKey[]> {
   const { replication } = place.bucket;
-  const { entries } = await node.trees.leafEntries(replication, place.partition, allLeaves, nothing, 10_000);
+  const { entries } = await node.trees.leafEntries(
+    stableOwnerClass(replication),
+    place.partition,
+    allLeaves,
+    nothing,
+    10_000,
+  );
   return entries;
 }
 
@@ -220,33 +227,43 @@ test('a listing has the keys of its leaves and replication, in pages, and withou
   const sorted = inPartition.map(({ recordKey }) => Buffer.from(recordKey)).sort(Buffer.compare);
   const { replication } = first.bucket;
   const whole = await listing(node, first);
-  expect(whole.map(({ recordKey }) => Buffer.from(recordKey))).toEqual(sorted);
-  for (const { recordKey, digest } of whole) {
+  expect(whole.map(({ key }) => Buffer.from(key))).toEqual(sorted);
+  for (const { key: recordKey, digest } of whole) {
     const read = node.records.read(first.partition, recordKey);
     expect(read.kind === 'found' && digest).toEqual(read.kind === 'found' && digest64(read.record));
   }
 
   const paged: Buffer[] = [];
   for (let after: Uint8Array = nothing; ; ) {
-    const page = await node.trees.leafEntries(replication, first.partition, allLeaves, after, 3);
-    paged.push(...page.entries.map(({ recordKey }) => Buffer.from(recordKey)));
+    const page = await node.trees.leafEntries(
+      stableOwnerClass(replication),
+      first.partition,
+      allLeaves,
+      after,
+      3,
+    );
+    paged.push(...page.entries.map(({ key }) => Buffer.from(key)));
     expect(page.more).toBe(paged.length < sorted.length);
     if (!page.more) break;
     expect(page.entries).toHaveLength(3);
-    after = page.entries.at(-1)?.recordKey ?? nothing;
+    after = page.entries.at(-1)?.key ?? nothing;
   }
   expect(paged).toEqual(sorted);
 
   const leaf = leafOf(hash64(first.recordKey), partitions);
-  const ofLeaf = await node.trees.leafEntries(replication, first.partition, [leaf], nothing, 100);
-  expect(ofLeaf.entries.map(({ recordKey }) => Buffer.from(recordKey))).toEqual(
+  const ofLeaf = await node.trees.leafEntries(
+    stableOwnerClass(replication),
+    first.partition,
+    [leaf],
+    nothing,
+    100,
+  );
+  expect(ofLeaf.entries.map(({ key }) => Buffer.from(key))).toEqual(
     sorted.filter((recordKey) => leafOf(hash64(recordKey), partitions) === leaf),
   );
   aged = sorted[0];
-  expect((await listing(node, first)).map(({ recordKey }) => Buffer.from(recordKey))).toEqual(
-    sorted.slice(1),
-  );
-  expect(await node.trees.leafEntries(7, first.partition, allLeaves, nothing, 10)).toEqual({
+  expect((await listing(node, first)).map(({ key }) => Buffer.from(key))).toEqual(sorted.slice(1));
+  expect(await node.trees.leafEntries(stableOwnerClass(7), first.partition, allLeaves, nothing, 10)).toEqual({
     entries: [],
     more: false,
   });
@@ -256,17 +273,19 @@ test('what two nodes share is the same on both, and what makes no sense has no a
   const node = await TreeNode.open(new ControlledEngine());
   const everything = Array.from({ length: partitions }, (_, id) => partitionId(id));
   expect(node.trees.replications).toEqual([2, 3]);
-  expect(node.trees.sharedPartitions(peer, 3, 'held')).toEqual(everything);
-  expect(node.trees.sharedPartitions(peer, 3, 'held')).toBe(node.trees.sharedPartitions(peer, 3, 'held'));
-  expect(node.trees.sharedPartitions(peer, 4, 'held')).toEqual([]);
-  expect(node.trees.sharedPartitions(self, 3, 'held')).toEqual([]);
-  expect(node.trees.sharedPartitions(nodeId('stranger'), 3, 'held')).toEqual([]);
+  expect(node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held')).toEqual(everything);
+  expect(node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held')).toBe(
+    node.trees.sharedPartitions(peer, stableOwnerClass(3), 'held'),
+  );
+  expect(node.trees.sharedPartitions(peer, stableOwnerClass(4), 'held')).toEqual([]);
+  expect(node.trees.sharedPartitions(self, stableOwnerClass(3), 'held')).toEqual([]);
+  expect(node.trees.sharedPartitions(nodeId('stranger'), stableOwnerClass(3), 'held')).toEqual([]);
   const ask = (replication: number, level: TreeLevel, parents: readonly number[]): number | undefined =>
-    node.trees.hashes(peer, replication, 'held', level, parents)?.length;
+    node.trees.hashes(peer, stableOwnerClass(replication), 'held', level, parents)?.length;
   expect(ask(3, 0, [])).toBe(8);
   expect(ask(4, 0, [])).toBeUndefined();
   expect(ask(3, 2, [1])).toBeUndefined();
-  expect(node.trees.hashes(nodeId('stranger'), 3, 'held', 3, [0])).toBeUndefined();
+  expect(node.trees.hashes(nodeId('stranger'), stableOwnerClass(3), 'held', 3, [0])).toBeUndefined();
 });
 
 test('a removal waits for nobody, goes only when allowed and at rest, and a write after it begins anew', async () => {
@@ -295,7 +314,9 @@ test('a removal waits for nobody, goes only when allowed and at rest, and a writ
   if (last.kind === 'removed') await last.stored;
   expect(node.records.read(place.partition, place.recordKey)).toEqual({ kind: 'absent' });
   await expectTrue(node);
-  expect(Buffer.from(node.trees.hashes(peer, 3, 'held', 0, []) as Uint8Array)).toEqual(Buffer.alloc(8));
+  expect(Buffer.from(node.trees.hashes(peer, stableOwnerClass(3), 'held', 0, []) as Uint8Array)).toEqual(
+    Buffer.alloc(8),
+  );
 });
 
 test('a walk over all partitions in turn reads each of them', async () => {

@@ -6,8 +6,9 @@
 
 import { mapKeyOf } from '../../core/bytes.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { type Hash64, partitionOf, tokenOf } from '../../core/layout/token.ts';
-import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import type { ListedKey, ListingPage } from '../../core/repair/listing-difference.ts';
 import {
   corruptDigest,
   elementHash,
@@ -16,39 +17,40 @@ import {
   type TreeLevel,
   treeHashes,
 } from '../../core/repair/merkle-tree.ts';
+import { yieldToEventLoop } from '../../env/async.ts';
+import type { BackgroundService } from '../../env/background-service.ts';
 import type { Env, Timer } from '../../env/env.ts';
+import { digest64 } from '../../env/xxhash.ts';
 import type { TreeStore } from '../../storage/stores/tree-store.ts';
-import type { ComparedScope, ComparedTrees } from './compared-trees.ts';
-import { hasRecordsOf, isOfBuckets } from './doubted-buckets.ts';
-import { assignAll, type HeldPartition, isComplete } from './held-partition.ts';
-import { HeldPartitions, type HeldPartitionsDependencies } from './held-partitions.ts';
-import { type LeafListing, listLeaves } from './leaf-listing.ts';
+import {
+  assignAll,
+  type ComparedScope,
+  type HeldPartition,
+  HeldPartitions,
+  type HeldPartitionsDependencies,
+  isComplete,
+} from './held-partitions.ts';
 import { storeQuiet } from './store-quiet.ts';
 import type { TreeProgress } from './tree-progress.ts';
 import {
   corruptMax,
-  type ScannedRecords,
+  hasRecordsOf,
+  isOfBuckets,
   TreeRebuild,
   type TreeRebuildDependencies,
-  type UnstoredChange,
 } from './tree-rebuild.ts';
 
-export interface ReplicaTreesDependencies extends HeldPartitionsDependencies {
+export interface ReplicaTreesDependencies
+  extends HeldPartitionsDependencies,
+    Omit<TreeRebuildDependencies, 'treeOf'> {
   readonly env: Env;
-  readonly hash64: Hash64;
   /**
-   * The same for record keys. It may remember the last hash, because the caller that changes a record has just hashed its key.
+   * Hashes record keys. It may remember the last hash, because the caller that changes a record has just hashed its key.
    */
   readonly keyHash64: Hash64;
-  readonly records: ScannedRecords;
   readonly store: TreeStore;
-  /** The newest change of every key of a partition that has a change on its way to the disk. */
-  readonly changesIn: (partition: PartitionId) => Iterable<UnstoredChange>;
-  readonly throttle: Throttle;
   /** Whether a record is only a deletion that a listing must leave out. */
   readonly isAged: (recordKey: Uint8Array, record: Uint8Array) => boolean;
-  /** Called for every record that is read while trees are rebuilt. */
-  readonly onRead?: (recordKey: Uint8Array, record: Uint8Array) => void;
   /**
    * Called if a partition that was read again has other trees than those that were kept. Either bits have rotted, or there is a
    * bug.
@@ -73,13 +75,15 @@ export interface ReplicaTreesOptions {
 const storeEveryMs = 10_000;
 /** Empty partitions that are read before the rest of the process gets a turn. */
 const emptyPerTick = 16;
+/** The maximum total size of the keys in one listing. */
+const listingBytesMax = 2 ** 20;
 const millisecondsPerSecond = 1_000;
 
 /**
  * Keeps the trees of one node. Call `open` before the first write, `start` when the node serves, and `stop` before its store is
  * closed.
  */
-export class ReplicaTrees implements ComparedTrees {
+export class ReplicaTrees implements BackgroundService {
   readonly #deps: ReplicaTreesDependencies;
   readonly #options: Required<ReplicaTreesOptions>;
   readonly #held: HeldPartitions;
@@ -105,8 +109,9 @@ export class ReplicaTrees implements ComparedTrees {
     this.#rebuildDeps = { ...dependencies, treeOf: (recordKey) => this.#held.buckets.ofRecord(recordKey) };
   }
 
+  /** The owner classes that have a tree, ascending. */
   get replications(): readonly number[] {
-    return this.#held.buckets.replications;
+    return this.#held.buckets.ownerClasses;
   }
 
   get progress(): TreeProgress {
@@ -246,12 +251,12 @@ export class ReplicaTrees implements ComparedTrees {
   }
 
   /**
-   * Makes `remove` delete everything that a partition holds of the buckets with these replications. Nobody may write there until
+   * Makes `remove` delete everything that a partition holds of the buckets of these owner classes. Nobody may write there until
    * this resolves. Rejects like `remove`.
    */
   async emptied(
     partition: PartitionId,
-    replications: readonly number[],
+    ownerClasses: readonly number[],
     remove: () => Promise<void>,
   ): Promise<void> {
     const held = this.#held.of(partition);
@@ -267,7 +272,7 @@ export class ReplicaTrees implements ComparedTrees {
     held.emptying = undefined;
     held.unsynced = true;
     if (isRead) this.#enqueue(partition);
-    if (this.#held.of(partition) === held) this.#held.empty(held, replications);
+    if (this.#held.of(partition) === held) this.#held.empty(held, ownerClasses);
   }
 
   /** Whether the records of a partition are being read: see `RecordChanges`. */
@@ -284,48 +289,71 @@ export class ReplicaTrees implements ComparedTrees {
     if (corrupt.size < corruptMax && !corrupt.has(mapKeyOf(recordKey))) this.#enqueue(held.id);
   }
 
-  ready(replication: number): boolean {
-    const tree = this.#held.buckets.ofReplication(replication);
+  /** Whether the trees of this owner class are complete. Until then they are being built from the disk and cannot be compared. */
+  ready(ownerClass: number): boolean {
+    const tree = this.#held.buckets.ofClass(ownerClass);
     return tree !== undefined && this.#held.isReady(tree);
   }
 
-  sharedPartitions(peer: NodeId, replication: number, scope: ComparedScope): readonly PartitionId[] {
-    return this.#held.sharedWith(peer, replication, scope);
+  /**
+   * The partitions that this node and `peer` share, ascending. Under one cluster map this is always the same array, and equal on
+   * both nodes. Empty for an unknown peer or owner class.
+   */
+  sharedPartitions(peer: NodeId, ownerClass: OwnerClass, scope: ComparedScope): readonly PartitionId[] {
+    return this.#held.sharedWith(peer, ownerClass, scope);
   }
 
+  /**
+   * The hashes of one level of the tree over the shared partitions, 8 bytes each (see `treeHashes`). `parents`: none at levels 0
+   * and 1, group numbers at level 2, partition numbers at level 3, strictly ascending, at most 1,024. `undefined`: the trees are
+   * not ready, or the question is invalid. The hashes include every write that this replica has accepted, even if it is still on
+   * its way to the disk.
+   */
   hashes(
     peer: NodeId,
-    replication: number,
+    ownerClass: OwnerClass,
     scope: ComparedScope,
     level: TreeLevel,
     parents: readonly number[],
   ): Uint8Array | undefined {
-    const tree = this.#held.buckets.ofReplication(replication);
+    const tree = this.#held.buckets.ofClass(ownerClass);
     if (tree === undefined || !this.#held.isReady(tree)) return undefined;
-    const shared = this.sharedPartitions(peer, replication, scope);
+    const shared = this.sharedPartitions(peer, ownerClass, scope);
     return treeHashes(this.#held.treesOf(tree), shared, level, parents);
   }
 
+  /**
+   * The keys under some leaves and the digests of their records. They are read in one walk over the whole partition, after the
+   * record key `after` (empty: from the first), at most `limit` of them. Aged deletions are left out. Rejects with EngineError.
+   */
   async leafEntries(
-    replication: number,
+    ownerClass: OwnerClass,
     partition: PartitionId,
     leaves: readonly number[],
     after: Uint8Array,
     limit: number,
-  ): Promise<LeafListing> {
-    if (this.#held.buckets.ofReplication(replication) === undefined) return { entries: [], more: false };
-    const { hash64 } = this.#deps;
+  ): Promise<ListingPage> {
+    if (this.#held.buckets.ofClass(ownerClass) === undefined) return { entries: [], more: false };
+    const { hash64, records, isAged } = this.#deps;
     const wanted = new Set(leaves);
-    const isListed = (recordKey: Uint8Array): boolean =>
-      this.#isOf(replication, recordKey) && wanted.has(leafOf(hash64(recordKey), this.#options.partitions));
-    return await listLeaves(this.#deps, partition, { after, limit, isListed });
+    const entries: ListedKey[] = [];
+    let bytes = 0;
+    for await (const [key, read] of records.entries(partition, after.length === 0 ? undefined : after)) {
+      if (!this.#isOf(ownerClass, key) || !wanted.has(leafOf(hash64(key), this.#options.partitions)))
+        continue;
+      if (read.kind === 'absent' || (read.kind === 'found' && isAged(key, read.record))) continue;
+      if (entries.length >= limit || bytes >= listingBytesMax) return { entries, more: true };
+      entries.push({ key, digest: read.kind === 'found' ? digest64(read.record) : new Uint8Array(0) });
+      bytes += key.length;
+    }
+    return { entries, more: false };
   }
 
   /** Uses the present buckets, because the map may change while a listing is read. */
-  #isOf(replication: number, recordKey: Uint8Array): boolean {
+  #isOf(ownerClass: OwnerClass, recordKey: Uint8Array): boolean {
     const { buckets } = this.#held;
     const tree = buckets.ofRecord(recordKey);
-    return tree !== undefined && tree === buckets.ofReplication(replication);
+    return tree !== undefined && tree === buckets.ofClass(ownerClass);
   }
 
   /** The trees of a partition, one for each replication. `undefined`: the partition has yet to be read, or is being read. */
@@ -334,6 +362,7 @@ export class ReplicaTrees implements ComparedTrees {
     return held !== undefined && isComplete(held) && held.rebuild === undefined ? held.trees : undefined;
   }
 
+  /** Reads a partition again and corrects its trees, while writes go on. Rejects with EngineError. */
   rebuild(partition: PartitionId): Promise<void> {
     if (this.#held.of(partition) !== undefined) this.#enqueue(partition);
     return this.#queue.get(partition)?.promise ?? Promise.resolve();
@@ -355,7 +384,7 @@ export class ReplicaTrees implements ComparedTrees {
       // the node. A node that joins has thousands of empty ones, and it cannot be compared with before they are read.
       if (done % emptyPerTick === 0 || this.#keysRead > keysRead) {
         keysRead = this.#keysRead;
-        await new Promise<void>((resolve) => env.timers.endOfTick(resolve));
+        await yieldToEventLoop(env.timers);
       }
       const [next] = this.#queue;
       if (next === undefined) {

@@ -1,9 +1,9 @@
 /** Stores the trees of partitions that nobody writes to, so that these are not read again after the next start. */
 
+import { yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { TreeStore } from '../../storage/stores/tree-store.ts';
-import { isQuiet } from './held-partition.ts';
-import type { HeldPartitions } from './held-partitions.ts';
+import { type HeldPartition, type HeldPartitions, isComplete } from './held-partitions.ts';
 
 /** The most partitions whose trees are stored in one look: half a mebibyte. */
 const storedAtOnce = 1_024;
@@ -25,8 +25,7 @@ export async function storeQuiet(
   const stored: Promise<void>[] = [];
   for (const [at, held] of quiet.entries()) {
     // Storing a thousand at once would delay clients.
-    if (at > 0 && at % storedPerTick === 0)
-      await new Promise<void>((resolve) => env.timers.endOfTick(resolve));
+    if (at > 0 && at % storedPerTick === 0) await yieldToEventLoop(env.timers);
     // The map may also have changed meanwhile.
     if (held.unsynced || !isQuiet(held, before) || partitions.of(held.id) !== held) continue;
     held.stored = true;
@@ -35,4 +34,9 @@ export async function storeQuiet(
     stored.push(put);
   }
   await Promise.all(stored);
+}
+
+/** Whether the trees can be stored as they are: nothing has changed them since this look, and they are not stored yet. */
+function isQuiet(held: HeldPartition, look: number): boolean {
+  return isComplete(held) && !held.stored && held.changedAt <= look && held.emptying === undefined;
 }

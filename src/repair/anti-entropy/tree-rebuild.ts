@@ -6,6 +6,7 @@
 
 import { mapKeyOf } from '../../core/bytes.ts';
 import type { PartitionId } from '../../core/identity.ts';
+import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import {
@@ -15,18 +16,7 @@ import {
   PartitionTree,
   type TreeHash,
 } from '../../core/repair/merkle-tree.ts';
-import type { StoredRead } from '../../storage/stores/record-store.ts';
-
-/** The records as they are on the disk. `RecordStore` in production. */
-export interface ScannedRecords {
-  /** Whether there is no record at all. Rejects with EngineError. */
-  isEmpty(): Promise<boolean>;
-  /** In ascending order of record keys, after `after`. Shows the state at the first `next()`. Throws EngineError. */
-  entries(
-    partition: PartitionId,
-    after?: Uint8Array,
-  ): AsyncIterable<readonly [recordKey: Uint8Array, read: StoredRead]>;
-}
+import type { RecordStore, StoredRead } from '../../storage/stores/record-store.ts';
 
 /** A change that is on its way to the disk. */
 export interface UnstoredChange {
@@ -36,7 +26,7 @@ export interface UnstoredChange {
 }
 
 export interface TreeRebuildDependencies {
-  readonly records: ScannedRecords;
+  readonly records: Pick<RecordStore, 'isEmpty' | 'entries'>;
   /** The newest change of every key of a partition that has a change on its way to the disk. */
   readonly changesIn: (partition: PartitionId) => Iterable<UnstoredChange>;
   readonly throttle: Throttle;
@@ -130,17 +120,12 @@ export class TreeRebuild {
   }
 
   #addStored(recordKey: Uint8Array, read: StoredRead): void {
-    switch (read.kind) {
-      case 'found':
-        this.#add(recordKey, this.#deps.hash64(read.record));
-        this.#deps.onRead?.(recordKey, read.record);
-        return;
-      case 'damaged':
-        if (this.#corrupt.size < corruptMax) this.#corrupt.add(mapKeyOf(recordKey));
-        this.#add(recordKey, corruptDigest);
-        return;
-      case 'absent':
-        return;
+    if (read.kind === 'found') {
+      this.#add(recordKey, this.#deps.hash64(read.record));
+      this.#deps.onRead?.(recordKey, read.record);
+    } else if (read.kind === 'damaged') {
+      if (this.#corrupt.size < corruptMax) this.#corrupt.add(mapKeyOf(recordKey));
+      this.#add(recordKey, corruptDigest);
     }
   }
 
@@ -150,4 +135,29 @@ export class TreeRebuild {
     const token = this.#deps.hash64(recordKey);
     this.trees[tree]?.toggle(leafOf(token, this.#partitions), elementHash(token, digest));
   }
+}
+
+/**
+ * Whether a partition has any record of these buckets, on the disk or on its way there. This takes one look for each bucket,
+ * however many records there are. Rejects with EngineError.
+ */
+export async function hasRecordsOf(
+  { records, changesIn }: Pick<TreeRebuildDependencies, 'records' | 'changesIn'>,
+  partition: PartitionId,
+  buckets: readonly string[],
+): Promise<boolean> {
+  const isOfThese = (recordKey: Uint8Array): boolean => isOfBuckets(recordKey, buckets);
+  for (const { place } of changesIn(partition)) if (isOfThese(place.recordKey)) return true;
+  for (const bucket of buckets) {
+    // Record keys begin with the name of their bucket, so the first one after the name alone is the first key of the bucket.
+    for await (const [recordKey] of records.entries(partition, new TextEncoder().encode(bucket))) {
+      if (isOfThese(recordKey)) return true;
+      break;
+    }
+  }
+  return false;
+}
+
+export function isOfBuckets(recordKey: Uint8Array, buckets: readonly string[]): boolean {
+  return buckets.includes(bucketNameOf(recordKey));
 }

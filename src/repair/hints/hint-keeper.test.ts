@@ -1,22 +1,21 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
+import { brokenDisk } from '../../../test/support/fakes/controlled-engine.ts';
+import { HintReports, hintLayout } from '../../../test/support/services/hint-layout.ts';
 import { a, b, bucket, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
+import { MalformedError } from '../../core/binary.ts';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
+import type { KeepHint } from '../../gen/kindred/peer/v1/peer.ts';
+import type { ReplyBody } from '../../peer-link/peer-calls.ts';
+import { EngineError } from '../../storage/engine.ts';
 import { HintKeeper } from './hint-keeper.ts';
 
 test('what a home missed is kept in the background, and no more waits for the disk than is allowed', async () => {
   const store = await openStore();
   const { record } = written(await store.write('other', 'v'));
-  const dropped: string[] = [];
-  const unexpected: unknown[] = [];
+  const { log, metrics, dropped, errors: unexpected } = new HintReports();
   const keeper = new HintKeeper(
-    {
-      hints: store.hints,
-      markOf: () => 5,
-      isLeaving: () => false,
-      onDropped: (node, why) => dropped.push(`${node} ${why}`),
-      onUnexpected: (error) => unexpected.push(error),
-    },
+    { hints: store.hints, log, metrics, layout: hintLayout(), peers: { storedMarkOf: () => 5 } },
     { bytesWaitingMax: 2 * encodeRecord(record, crc32).length },
   );
   store.engine.hold();
@@ -33,16 +32,41 @@ test('what a home missed is kept in the background, and no more waits for the di
 
   const full = await openStore(store.engine, store.hints.bytes);
   const another = new HintKeeper(
-    {
-      hints: full.hints,
-      markOf: () => 0,
-      isLeaving: () => false,
-      onDropped: (node, why) => dropped.push(`${node} ${why}`),
-      onUnexpected: (error) => unexpected.push(error),
-    },
+    { hints: full.hints, log, metrics, layout: hintLayout(), peers: { storedMarkOf: () => 0 } },
     { bytesWaitingMax: 100 },
   );
   another.missed(b, { recordKey: keyOf('k5'), bucket }, encodeRecord(record, crc32), true);
   await new Promise((resolve) => setImmediate(resolve));
   expect(dropped.at(-1)).toBe('b full');
+});
+
+test('a peer that asks to keep a hint is told what became of it, and nonsense is refused', async () => {
+  const store = await openStore();
+  const { record } = written(await store.write('other', 'v'));
+  const bytes = encodeRecord(record, crc32);
+  let isLeaving = false;
+  const layout = hintLayout({ bucket, members: ['self', 'a', 'b'], isLeaving: () => isLeaving });
+  const keeper = new HintKeeper(
+    { ...new HintReports(), hints: store.hints, layout, peers: { storedMarkOf: () => 0 } },
+    { bytesWaitingMax: 100 },
+  );
+  const ask = (call: Partial<KeepHint>): Promise<ReplyBody> =>
+    keeper.keepHint({ target: 'a', key: keyOf('k'), record: bytes, targetMark: 9, ...call });
+  expect(await ask({})).toEqual({ $case: 'hintKept', value: { stored: true } });
+  expect(store.hints.get(a, keyOf('k'))).toMatchObject({ receiverMark: 9, counted: true, madeHere: false });
+  isLeaving = true;
+  expect(await ask({ key: keyOf('k2') })).toEqual({ $case: 'hintKept', value: { stored: false } });
+  expect(store.hints.get(a, keyOf('k2'))).toBeUndefined();
+  isLeaving = false;
+  for (const nonsense of [
+    { target: 'self' },
+    { target: 'nobody' },
+    { key: Buffer.from('no bucket') },
+    { key: Buffer.from('unknown\0k') },
+    { record: bytes.slice(1) },
+  ]) {
+    await expect(ask(nonsense)).rejects.toThrow(MalformedError);
+  }
+  store.engine.failure = brokenDisk();
+  await expect(ask({})).rejects.toThrow(EngineError);
 });

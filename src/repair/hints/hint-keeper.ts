@@ -4,10 +4,18 @@
  * and counted, and anti-entropy repairs the home.
  */
 
-import type { NodeId } from '../../core/identity.ts';
+import { MalformedError } from '../../core/binary.ts';
+import { decodeRecord } from '../../core/causality/record-codec.ts';
+import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import type { HintOutcome } from '../../core/repair/hint.ts';
-import { EngineError } from '../../storage/engine.ts';
+import { isLeaving } from '../../core/repair/hint.ts';
+import { crc32 } from '../../env/crc32.ts';
+import type { KeepHint } from '../../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { Logger } from '../../observe/log.ts';
+import type { Metrics } from '../../observe/metrics.ts';
+import type { ReplyBody } from '../../peer-link/peer-calls.ts';
+import { logFailure } from '../../storage/log-failure.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 
 /** Why a hint is dropped. Anti-entropy then has to repair its target. */
@@ -29,15 +37,19 @@ export interface HintedKey {
   readonly bucket: Pick<Bucket, 'conflictPolicy'>;
 }
 
+/** What hinted handoff knows about other nodes. */
+export interface HintTargets {
+  isUp(node: NodeId): boolean;
+  /** The newest known durable watermark of a node's store, or 0 if none is known. */
+  storedMarkOf(node: NodeId): number;
+}
+
 export interface HintKeeperDependencies {
+  readonly log: Logger;
+  readonly metrics: Pick<Metrics, 'hintsDropped'>;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'isMember' | 'bucketOf'>;
   readonly hints: HintStore;
-  /** The newest known mark of a node's store. 0: none is known. */
-  readonly markOf: (node: NodeId) => number;
-  /** Whether this node is leaving the cluster. It would take its hints along. */
-  readonly isLeaving: () => boolean;
-  readonly onDropped: (target: NodeId, why: DroppedHint) => void;
-  /** Called with errors that only a bug can cause. If the disk fails, the store tells its own listeners. */
-  readonly onUnexpected: (error: unknown) => void;
+  readonly peers: Pick<HintTargets, 'storedMarkOf'>;
 }
 
 export interface HintKeeperOptions {
@@ -60,13 +72,13 @@ export class HintKeeper {
    * process.
    */
   missed(target: NodeId, { recordKey, bucket }: HintedKey, record: Uint8Array, sync: boolean): void {
-    const { hints, markOf, onDropped, onUnexpected } = this.#deps;
+    const { hints, peers, log } = this.#deps;
     if (this.#bytesWaiting > 0 && this.#bytesWaiting + record.length > this.#options.bytesWaitingMax) {
-      onDropped(target, 'too-many-waiting');
+      this.#dropped(target, 'too-many-waiting');
       return;
     }
     this.#bytesWaiting += record.length;
-    const receiverMark = markOf(target);
+    const receiverMark = peers.storedMarkOf(target);
     const policy = bucket.conflictPolicy;
     hints
       .keep(target, recordKey, record, {
@@ -79,29 +91,27 @@ export class HintKeeper {
       })
       .then(
         ({ kind }) => {
-          if (kind === 'full') onDropped(target, 'full');
+          if (kind === 'full') this.#dropped(target, 'full');
         },
-        (error: unknown) => {
-          if (!(error instanceof EngineError)) onUnexpected(error);
-        },
+        logFailure(log, 'storing a hint'),
       )
       .finally(() => {
         this.#bytesWaiting -= record.length;
       });
   }
 
-  /**
-   * Keeps a record for a home that another node could not reach. A node that is leaving has no room. Rejects with EngineError.
-   */
-  fallbackNode(
-    target: NodeId,
-    { recordKey, bucket }: HintedKey,
-    record: Uint8Array,
-    targetMark: number,
-  ): Promise<HintOutcome> {
-    const { hints, isLeaving } = this.#deps;
-    if (isLeaving()) return Promise.resolve({ kind: 'full' });
-    return hints.keep(target, recordKey, record, {
+  /** Handles `keepHint`: stores a record for a replica that the caller can't reach. Rejects with MalformedError or EngineError. */
+  async keepHint({ target: name, key, record, targetMark }: KeepHint): Promise<ReplyBody> {
+    const { hints, layout } = this.#deps;
+    const target = nodeId(name);
+    if (target === layout.self.id) throw new MalformedError('a node cannot store hints for itself');
+    if (!layout.isMember(target)) throw new MalformedError(`${JSON.stringify(name)} is not a member`);
+    const bucket = layout.bucketOf(key);
+    if (bucket === undefined) throw new MalformedError('the record key names an unknown bucket');
+    // A record that cannot be decoded would wait here until its target refused it.
+    decodeRecord(record, crc32);
+    if (isLeaving(layout.map, layout.self.id)) return { $case: 'hintKept', value: { stored: false } };
+    const { kind } = await hints.keep(target, key, record, {
       policy: bucket.conflictPolicy,
       receiverMark: targetMark,
       counted: true,
@@ -109,5 +119,10 @@ export class HintKeeper {
       unsent: false,
       sync: true,
     });
+    return { $case: 'hintKept', value: { stored: kind === 'stored' } };
+  }
+
+  #dropped(target: NodeId, why: DroppedHint): void {
+    this.#deps.metrics.hintsDropped(target, why).add();
   }
 }

@@ -355,7 +355,8 @@ test('a hint that the store had handed over before its directory was set back go
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
-  await startReplay(store.hints, targets, { isSettled: () => true }).look();
+  const settled = [{ store: store.identity.replicaId, newest: Number.MAX_SAFE_INTEGER }];
+  await startReplay(store.hints, targets, { settled }).look();
   expect([targets.a.marks, targets.b.marks]).toEqual([[7], [7]]);
 });
 

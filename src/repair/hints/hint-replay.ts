@@ -8,51 +8,57 @@
  * are not dropped, because they may be the only copy.
  */
 
+import { coordinatingReplicasOf } from '../../core/causality/record.ts';
+import { decodeRecord } from '../../core/causality/record-codec.ts';
+import { isSettled } from '../../core/cluster-map/settled-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { TokenBucket } from '../../core/rate-limit/token-bucket.ts';
-import type { Env, Timer } from '../../env/env.ts';
+import { hintReceivers, lostTargets } from '../../core/repair/hint.ts';
+import { sleep } from '../../env/async.ts';
+import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
+import { crc32 } from '../../env/crc32.ts';
+import type { Env } from '../../env/env.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { Logger } from '../../observe/log.ts';
+import type { Metrics } from '../../observe/metrics.ts';
+import { logFailure } from '../../storage/log-failure.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';
-import type { DroppedHint } from './hint-keeper.ts';
+import type { DroppedHint, HintTargets } from './hint-keeper.ts';
 import { MisplacedHints } from './misplaced-hints.ts';
 import { RejectingTargets } from './rejecting-targets.ts';
 
-/** The part of a hint that its target gets. */
-export type HandedHint = Pick<Hint, 'recordKey' | 'record' | 'receiverMark'>;
+/** A replica, local or remote, that hints are merged into. It rejects the merge unless its cluster map version is `placedBy`. */
+export interface HintReceiver {
+  merge(
+    recordKey: Uint8Array,
+    record: Uint8Array,
+    options: { readonly origin: 'hint'; readonly sync: true; readonly receiverMark: number },
+    timeoutMs: number,
+    done: (response: MergeResponse) => void,
+    placedBy: number,
+  ): void;
+}
+
+type MergeResponse =
+  | { readonly kind: 'merged'; readonly synced: boolean }
+  | { readonly kind: 'failed'; readonly reason: string };
 
 export interface HintReplayDependencies {
-  readonly hints: HintStore;
   readonly env: Env;
-  readonly isMember: (node: NodeId) => boolean;
-  readonly isUp: (node: NodeId) => boolean;
-  /** Whether a member was declared lost. Writes still count hints for it, and these all go to other nodes. */
-  readonly isLost: (node: NodeId) => boolean;
-  /** The homes of a key. `undefined`: its bucket no longer exists. */
-  readonly replicasOf: (recordKey: Uint8Array) => readonly NodeId[] | undefined;
-  /** The number of the cluster map by which `replicasOf` answers. */
-  readonly mapNumber: () => number;
-  /** The newest known mark of a node's store. 0: none is known. */
-  readonly markOf: (node: NodeId) => number;
-  /**
-   * Whether the cluster map says that no hint contains a write of this record any more. Then this store is in an earlier state.
-   */
-  readonly isSettled: (record: Uint8Array) => boolean;
-  /** Merges a record into the target, with an fsync. A target with another map than `mapNumber` does not take it. */
-  readonly deliver: (target: NodeId, hint: HandedHint, mapNumber: number) => Promise<HintDelivery>;
-  /** Asked before each hint is sent, because background work gives way to clients. */
+  readonly log: Logger;
+  readonly metrics: Pick<Metrics, 'hintsReplayed' | 'hintsDropped'>;
+  readonly layout: Pick<
+    ClusterLayout,
+    'self' | 'map' | 'version' | 'isMember' | 'ownersOfKey' | 'bucketOf' | 'onChange'
+  >;
+  readonly hints: HintStore;
+  readonly peers: HintTargets;
+  readonly clientOf: (node: NodeId) => HintReceiver;
   readonly throttle: Throttle;
-  readonly onReplayed: (target: NodeId, count: number) => void;
-  /**
-   * Called for a hint that was refused. It will always be refused until somebody repairs its key, and perhaps nobody reads the
-   * key.
-   */
-  readonly onRejected: (recordKey: Uint8Array) => void;
-  readonly onDropped: (target: NodeId, why: DroppedHint) => void;
-  /** Called at most once a minute for each target for which hints were dropped that a client was told count. */
-  readonly onCountedDropped: (target: NodeId, count: number) => void;
-  /** Called if the store of the hints has failed. The node is stopping then. */
-  readonly onError: (error: unknown) => void;
+  readonly coordinator: { repairLater(bucket: Bucket, recordKey: Uint8Array): void };
 }
 
 /**
@@ -77,6 +83,8 @@ export interface HintReplayOptions {
   readonly writesEndMs: number;
 }
 
+/** A disk may be slow. A hint that times out is sent again in the next run. */
+const timeoutMs = 5_000;
 /** The number of places in the order of age that are read at once. */
 const pageSize = 128;
 /** Hints that are too old are searched for this many times during the life of a hint. */
@@ -99,44 +107,34 @@ interface Run {
   onLanded: () => void;
 }
 
-export class HintReplay {
+export class HintReplay implements BackgroundService {
   readonly #deps: HintReplayDependencies;
   readonly #options: HintReplayOptions;
-  readonly #running = new Map<NodeId, Promise<void>>();
+  readonly #running = new Set<NodeId>();
   readonly #rates = new Map<NodeId, TokenBucket>();
   readonly #rejecting: RejectingTargets;
   readonly #strays: MisplacedHints;
   /** For each target, the place in the order of age up to which only hints are left that never become too old. */
   readonly #swept = new Map<NodeId, HintOrder>();
-  readonly #sleepers = new Set<() => void>();
   /** Dropped hints that counted and have not been reported yet. */
   readonly #countedDropped = new Map<NodeId, number>();
-  #timers: readonly Timer[] = [];
-  #sweeping: Promise<void> | undefined;
-  #stopped = false;
+  readonly #tasks: TaskGroup;
   #confirmed = 0;
 
   constructor(dependencies: HintReplayDependencies, options: HintReplayOptions) {
     this.#deps = dependencies;
     this.#options = options;
+    this.#tasks = new TaskGroup(dependencies.env.timers, logFailure(dependencies.log, 'hint replay'));
     this.#rejecting = new RejectingTargets(dependencies, options.intervalMs);
     this.#strays = new MisplacedHints(dependencies, options.writesEndMs);
   }
 
   start(): void {
-    const { timers } = this.#deps.env;
     const { intervalMs, ageMsMax } = this.#options;
     const sweepMs = Math.min(sweepMsMax, Math.max(sweepMsMin, ageMsMax / sweepsPerLife));
-    this.#timers = [
-      timers.every(intervalMs, () => this.#look()),
-      timers.every(sweepMs, () => this.#sweepAll()),
-      timers.every(tellMs, () => this.#tellCountedDropped()),
-    ];
-  }
-
-  /** Keys may have other homes now, so all hints are searched again for those that belong to other nodes than their targets. */
-  layoutChanged(): void {
-    this.#strays.layoutChanged();
+    this.#tasks.every(intervalMs, () => this.#look());
+    this.#tasks.every(sweepMs, () => this.#sweep());
+    this.#tasks.every(tellMs, () => this.#tellCountedDropped());
   }
 
   /** Hints that their targets have confirmed, since the start. */
@@ -151,25 +149,22 @@ export class HintReplay {
 
   /** Begins nothing more. Resolves when the hints under way have been confirmed or given up. Then the store may be closed. */
   async stop(): Promise<void> {
-    this.#stopped = true;
-    for (const timer of this.#timers) timer.cancel();
-    for (const wake of this.#sleepers) wake();
-    await Promise.all([...this.#running.values(), this.#sweeping]);
+    await this.#tasks.stop();
     this.#tellCountedDropped();
   }
 
   #look(): void {
-    const { hints, isUp, isMember } = this.#deps;
+    const { hints, peers, layout } = this.#deps;
     this.#rejecting.forgetAbsent();
     for (const target of hints.targets().keys()) {
       if (this.#running.has(target) || this.#rejecting.isPaused(target)) continue;
-      if (isMember(target) && isUp(target)) this.#run(target, true);
-      else if (this.#strays.begin(target)) this.#run(target, false);
+      const isUp = layout.isMember(target) && peers.isUp(target);
+      if (isUp || this.#strays.begin(target)) void this.#tasks.run(() => this.#replay(target, isUp));
     }
   }
 
   /** `isUp`: delivers all hints. Otherwise only those that now belong to other nodes. */
-  #run(target: NodeId, isUp: boolean): void {
+  async #replay(target: NodeId, isUp: boolean): Promise<void> {
     const run: Run = {
       inFlight: 0,
       bytesInFlight: 0,
@@ -179,46 +174,50 @@ export class HintReplay {
       ended: false,
       onLanded: () => undefined,
     };
-    const done = this.#replay(target, isUp, run)
-      .catch(this.#deps.onError)
-      .finally(() => {
-        this.#running.delete(target);
-        this.#rejecting.ended(target, { ...run, isUp });
-        if (run.count > 0) this.#deps.onReplayed(target, run.count);
-      });
-    this.#running.set(target, done);
-  }
-
-  async #replay(target: NodeId, isUp: boolean, run: Run): Promise<void> {
+    this.#running.add(target);
     try {
       for await (const hint of this.#hintsOf(target)) {
-        const replicas = this.#deps.replicasOf(hint.recordKey);
+        const replicas = this.#receiversOf(hint.recordKey);
         if (replicas === undefined) {
           await this.#drop(target, hint, 'no-bucket');
           continue;
         }
         if (replicas.includes(target) && !isUp) continue;
         await this.#admitted(target, hint, run);
-        if (run.ended || this.#stopped) break;
+        if (run.ended || this.#tasks.signal.aborted) break;
         this.#sendCurrent(target, hint.recordKey, isUp, run);
         // Rare path, safe: the rest is delivered at the next look.
         if (this.#deps.env.rarePath('hint-batch-of-one')) break;
       }
     } finally {
       await this.#landed(run, () => run.inFlight === 0);
+      this.#running.delete(target);
+      this.#rejecting.ended(target, { ...run, isUp });
+      const { count } = run;
+      if (count > 0) {
+        this.#deps.metrics.hintsReplayed(target).add(count);
+        this.#deps.log.info({ peer: target, count }, `replayed ${count} hints to ${target}`);
+      }
     }
+  }
+
+  /** The nodes that may receive a hint for the key, or `undefined` if its bucket was deleted. */
+  #receiversOf(recordKey: Uint8Array): readonly NodeId[] | undefined {
+    const { layout } = this.#deps;
+    const owners = layout.ownersOfKey(recordKey);
+    return owners && hintReceivers(owners, lostTargets(layout.map, layout.self.id));
   }
 
   /** The hints of a target, oldest first: all of them, or those after a place. */
   async *#hintsOf(target: NodeId, from?: HintOrder): AsyncIterable<Hint> {
     const { hints } = this.#deps;
     let after = from;
-    while (!this.#stopped) {
+    while (!this.#tasks.signal.aborted) {
       const places = await hints.oldest(target, after, pageSize);
       for (const place of places) {
         const hint = await hints.at(target, place);
         if (hint !== undefined) yield hint;
-        if (this.#stopped) return;
+        if (this.#tasks.signal.aborted) return;
       }
       if (places.length < pageSize) return;
       after = places.at(-1);
@@ -236,14 +235,12 @@ export class HintReplay {
         run.inFlight === 0 || (run.inFlight < inFlightMax && run.bytesInFlight + bytes <= bytesInFlightMax),
     );
     const nowMs = env.clock.monotonicMs();
-    let rate = this.#rates.get(target);
-    if (rate === undefined) {
-      rate = new TokenBucket({ ratePerSecond: bytesPerSecond }, nowMs);
-      this.#rates.set(target, rate);
-    }
+    const rate = this.#rates.get(target) ?? new TokenBucket({ ratePerSecond: bytesPerSecond }, nowMs);
+    this.#rates.set(target, rate);
+    // Unlike with `RateLimiter`, a hint waits only for the hints before it, so that a large one isn't delayed by its own size.
     const waitMs = rate.waitMs(nowMs);
     rate.charge(bytes, nowMs);
-    if (waitMs > 0) await this.#sleep(waitMs);
+    if (waitMs > 0) await sleep(env.timers, waitMs, this.#tasks.signal);
     await throttle.take(1, bytes);
   }
 
@@ -253,7 +250,7 @@ export class HintReplay {
    */
   #sendCurrent(target: NodeId, recordKey: Uint8Array, isUp: boolean, run: Run): void {
     const hint = this.#deps.hints.get(target, recordKey);
-    const replicas = this.#deps.replicasOf(recordKey);
+    const replicas = this.#receiversOf(recordKey);
     if (hint === undefined || replicas === undefined) return;
     const isReplica = replicas.includes(target);
     if (isReplica && !isUp) return;
@@ -269,7 +266,7 @@ export class HintReplay {
       .then((delivery) => this.#delivered(target, hint, delivery, replicas === undefined, run))
       .catch((error: unknown) => {
         run.ended = true;
-        this.#deps.onError(error);
+        logFailure(this.#deps.log, 'hint replay')(error);
       })
       .finally(() => {
         run.inFlight--;
@@ -279,29 +276,53 @@ export class HintReplay {
   }
 
   async #deliver(target: NodeId, hint: Hint, replicas: readonly NodeId[] | undefined): Promise<HintDelivery> {
-    const { hints, isUp, deliver, markOf, isSettled } = this.#deps;
+    const { hints, peers, layout } = this.#deps;
     const { recordKey, record } = hint;
     // Read now, because there may be another map when the hint has been marked as sent.
-    const mapNumber = this.#deps.mapNumber();
-    const isUnsent = hint.unsent && !isSettled(record);
+    const mapNumber = layout.version;
+    // If the map says that no hint contains one of these writes, this store was rolled back and has sent the hint before.
+    const isUnsent =
+      hint.unsent &&
+      !coordinatingReplicasOf(decodeRecord(record, crc32)).some((actor) =>
+        isSettled(layout.map.settled, actor),
+      );
     // The hint has marks for its target only, so it should reach a home at the first attempt.
-    if (isUnsent && replicas?.every((replica) => !isUp(replica)) === true) return 'unreachable';
+    if (isUnsent && replicas?.every((replica) => !peers.isUp(replica)) === true) return 'unreachable';
     // For a hint that was sent before, the mark is that of another store.
     const marked = replicas?.map((replica) => ({
       home: replica,
-      receiverMark: isUnsent ? markOf(replica) : 0,
+      receiverMark: isUnsent ? peers.storedMarkOf(replica) : 0,
     }));
     if (isUnsent) await this.#aboutToSend(target, hint);
     if (marked === undefined) {
       const { receiverMark } = hint.unsent ? (hints.get(target, recordKey) ?? { receiverMark: 0 }) : hint;
-      return await deliver(target, { ...hint, receiverMark }, mapNumber);
+      return await this.#merge(target, { ...hint, receiverMark }, mapNumber);
     }
     const deliveries = await Promise.all(
-      marked.map(({ home: replica, receiverMark }) => deliver(replica, { ...hint, receiverMark }, mapNumber)),
+      marked.map(({ home: replica, receiverMark }) =>
+        this.#merge(replica, { ...hint, receiverMark }, mapNumber),
+      ),
     );
     // If one home has taken the hint, nothing is lost.
     const order = ['unreachable', 'refused', 'confirmed', 'outdated'] as const;
     return order.find((kind) => deliveries.includes(kind)) ?? 'unreachable';
+  }
+
+  async #merge(
+    node: NodeId,
+    { recordKey, record, receiverMark }: Hint,
+    mapNumber: number,
+  ): Promise<HintDelivery> {
+    const { layout, clientOf } = this.#deps;
+    if (!layout.isMember(node)) return 'unreachable';
+    const options = { origin: 'hint', sync: true, receiverMark } as const;
+    const response = await new Promise<MergeResponse>((done) =>
+      clientOf(node).merge(recordKey, record, options, timeoutMs, done, mapNumber),
+    );
+    if (response.kind === 'merged') return response.synced ? 'confirmed' : 'refused';
+    const { reason } = response;
+    if (reason === 'outdated') return 'outdated';
+    return reason === 'refused' || reason === 'record-damaged' ? 'refused' : 'unreachable';
   }
 
   /**
@@ -309,9 +330,11 @@ export class HintReplay {
    * be. That applies to its hints for all targets, because the first receiver may pass it on.
    */
   async #aboutToSend(target: NodeId, { recordKey }: Hint): Promise<void> {
-    const { hints, replicasOf, markOf } = this.#deps;
-    const targets = new Set([target, ...(replicasOf(recordKey) ?? [])]);
-    await Promise.all([...targets].map((node) => hints.aboutToSend(node, recordKey, markOf(node))));
+    const { hints, peers } = this.#deps;
+    const targets = new Set([target, ...(this.#receiversOf(recordKey) ?? [])]);
+    await Promise.all(
+      [...targets].map((node) => hints.aboutToSend(node, recordKey, peers.storedMarkOf(node))),
+    );
   }
 
   async #delivered(
@@ -321,7 +344,7 @@ export class HintReplay {
     isOwn: boolean,
     run: Run,
   ): Promise<void> {
-    const { hints, env, onRejected } = this.#deps;
+    const { hints, env, layout, coordinator } = this.#deps;
     const { recordKey, record } = hint;
     switch (delivery) {
       case 'unreachable':
@@ -329,12 +352,15 @@ export class HintReplay {
         if (isOwn) run.ended = true;
         else this.#strays.leave(target);
         return;
-      case 'refused':
+      case 'refused': {
         // The hint stays, and does not hold back those after it.
         run.refused++;
         if (!isOwn) this.#strays.leave(target);
-        onRejected(recordKey);
+        // The target rejects the hint until the key is repaired, and no read may ever trigger that repair.
+        const bucket = layout.bucketOf(recordKey);
+        if (bucket !== undefined) coordinator.repairLater(bucket, recordKey);
         return;
+      }
       case 'outdated':
         await this.#drop(target, hint, 'outdated');
         return;
@@ -347,14 +373,6 @@ export class HintReplay {
         if (await hints.remove(target, recordKey, record)) run.count++;
         else if (!isOwn) this.#strays.leave(target);
     }
-  }
-
-  #sweepAll(): void {
-    this.#sweeping ??= this.#sweep()
-      .catch(this.#deps.onError)
-      .finally(() => {
-        this.#sweeping = undefined;
-      });
   }
 
   /**
@@ -390,13 +408,18 @@ export class HintReplay {
   async #drop(target: NodeId, { recordKey, record, counted }: Hint, why: DroppedHint): Promise<boolean> {
     const removed = await this.#deps.hints.remove(target, recordKey, record);
     if (!removed) return false;
-    this.#deps.onDropped(target, why);
+    this.#deps.metrics.hintsDropped(target, why).add();
     if (counted) this.#countedDropped.set(target, (this.#countedDropped.get(target) ?? 0) + 1);
     return true;
   }
 
   #tellCountedDropped(): void {
-    for (const [target, count] of this.#countedDropped) this.#deps.onCountedDropped(target, count);
+    for (const [target, count] of this.#countedDropped) {
+      this.#deps.log.warn(
+        { peer: target, count },
+        `${count} hints for ${target} that writes had counted were dropped: if no other node has these writes, they are lost`,
+      );
+    }
     this.#countedDropped.clear();
   }
 
@@ -407,19 +430,6 @@ export class HintReplay {
         run.onLanded = resolve;
       });
     }
-  }
-
-  async #sleep(delayMs: number): Promise<void> {
-    await new Promise<void>((resolve) => {
-      const wake = (): void => {
-        timer.cancel();
-        this.#sleepers.delete(wake);
-        resolve();
-      };
-      const timer = this.#deps.env.timers.after(delayMs, wake);
-      this.#sleepers.add(wake);
-      if (this.#stopped) wake();
-    });
   }
 }
 

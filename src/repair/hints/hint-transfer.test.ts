@@ -1,41 +1,46 @@
 import { expect, test, vi } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { HintReports, hintLayout } from '../../../test/support/services/hint-layout.ts';
 import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
 import { a, b, keep, openStore, written } from '../../../test/support/services/hinting-node.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { HintTransfer } from './hint-transfer.ts';
 
 /** Hints for `a` and `b`. Only those for keys that begin with `due` have to go. */
-async function start(isDueLater = true) {
+async function start(isLeaving = false) {
   const env = new FakeEnv();
   const store = await openStore();
   const targets = { a: new Target(), b: new Target() };
   const replaying = startReplay(store.hints, targets, { env });
-  const givenUp: string[] = [];
+  const { log, warnings: givenUp } = new HintReports();
+  const layout = hintLayout({
+    isLeaving: () => isLeaving,
+    ownersOf: (recordKey) => ({ learners: Buffer.from(recordKey).toString().includes('due') ? [b] : [] }),
+  });
   const transfer = new HintTransfer({
     hints: store.hints,
     replay: replaying.replay,
-    isDue: (recordKey) => Buffer.from(recordKey).toString().includes('due'),
-    isDueLater: () => isDueLater,
-    wallMicros: () => systemEnv().clock.wallMicros(),
-    onGivenUp: (target) => givenUp.push(target),
+    env: systemEnv(),
+    log,
+    layout,
   });
   return {
     store,
     targets,
     look: replaying.look,
-    handover: transfer,
+    layout,
     givenUp,
     left: () => transfer.waitsFor(() => false),
   };
 }
 
 test('hints that count are waited for until their targets have them, and only those that are due', async () => {
-  const { store, targets, look, handover: transfer, left } = await start();
+  const { store, targets, look, layout, left } = await start();
   const { record } = written(await store.write('other', 'v'));
   await keep(store, 'due-later', record, { target: b });
   expect(await left()).toBeUndefined();
   await store.write('due', 'v');
+  layout.adopt();
   targets.a.up = false;
   targets.b.up = false;
   expect(await left()).toBe(a);
@@ -45,12 +50,12 @@ test('hints that count are waited for until their targets have them, and only th
   targets.b.up = true;
   await look();
   expect(await left()).toBeUndefined();
-  transfer.layoutChanged();
+  layout.adopt();
   expect(await left()).toBeUndefined();
 });
 
 test('hints that are refused for a minute hold nothing up, and somebody is told once', async () => {
-  const { store, targets, look, handover: transfer, givenUp, left } = await start();
+  const { store, targets, look, layout, givenUp, left } = await start();
   await store.write('due', 'v');
   targets.a.response = 'refused';
   const passMinute = async (): Promise<void> => {
@@ -60,7 +65,7 @@ test('hints that are refused for a minute hold nothing up, and somebody is told 
   expect(await left()).toBe(a);
   await passMinute();
   for (let i = 0; i < 2; i++) expect([await left(), givenUp]).toEqual([undefined, ['a']]);
-  transfer.layoutChanged();
+  layout.adopt();
   await left();
   expect(givenUp).toEqual(['a', 'a']);
   // An unreachable target is no reason to leave its hints behind.
@@ -68,7 +73,7 @@ test('hints that are refused for a minute hold nothing up, and somebody is told 
   await passMinute();
   await store.write('due', 'v');
   targets.a.response = 'unreachable';
-  transfer.layoutChanged();
+  layout.adopt();
   await passMinute();
   expect(await left()).toBe(a);
 });
@@ -94,17 +99,17 @@ test('a hint that was passed is waited for once a write that counts was merged i
 });
 
 test('hints that come while a change waits do not hold it up, unless the node leaves', async () => {
-  for (const [isDueLater, expected] of [
+  for (const [isLeaving, expected] of [
     [false, undefined],
     [true, a],
   ] as const) {
-    const { store, handover: transfer, left } = await start(isDueLater);
+    const { store, layout, left } = await start(isLeaving);
     expect(await left()).toBeUndefined();
     const beganMicros = systemEnv().clock.wallMicros();
     await vi.waitUntil(() => systemEnv().clock.wallMicros() > beganMicros);
     await store.write('due', 'v');
     expect(await left()).toBe(expected);
-    transfer.layoutChanged();
+    layout.adopt();
     expect(await left()).toBe(a);
   }
 });

@@ -5,6 +5,10 @@
  */
 
 import type { NodeId } from '../../core/identity.ts';
+import { blocksChange, isLeaving } from '../../core/repair/hint.ts';
+import type { Env } from '../../env/env.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { Logger } from '../../observe/log.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 import type { HintReplay } from './hint-replay.ts';
@@ -12,16 +16,9 @@ import type { HintReplay } from './hint-replay.ts';
 export interface HintTransferDependencies {
   readonly hints: Pick<HintStore, 'targets' | 'oldest' | 'at' | 'onCounted'>;
   readonly replay: Pick<HintReplay, 'rejectedMs'>;
-  /** Whether a hint for this key has to be delivered under the present map. */
-  readonly isDue: (recordKey: Uint8Array) => boolean;
-  /**
-   * Whether to wait also for hints that are kept after the waiting began. While clients write, there may always be some. The new
-   * owners get these after the change.
-   */
-  readonly isDueLater: () => boolean;
-  readonly wallMicros: () => number;
-  /** Called once under each map for a target whose hints are no longer waited for. */
-  readonly onGivenUp: (target: NodeId) => void;
+  readonly env: Pick<Env, 'clock'>;
+  readonly log: Logger;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'ownersOfKey' | 'onChange'>;
 }
 
 /**
@@ -43,13 +40,14 @@ export class HintTransfer {
 
   constructor(dependencies: HintTransferDependencies) {
     this.#deps = dependencies;
+    dependencies.layout.onChange(() => this.#layoutChanged());
     dependencies.hints.onCounted((target, keptAtMicros) => {
       this.#counted.set(target, Math.min(keptAtMicros, this.#counted.get(target) ?? keptAtMicros));
     });
   }
 
   /** Under another map, other hints are due. */
-  layoutChanged(): void {
+  #layoutChanged(): void {
     this.#passed.clear();
     this.#givenUp.clear();
     this.#sinceMicros = undefined;
@@ -57,32 +55,42 @@ export class HintTransfer {
 
   /** Returns a target with hints that are due. Rejects with EngineError. */
   async waitsFor(isStopped: () => boolean): Promise<NodeId | undefined> {
-    const { hints, replay, onGivenUp, isDueLater, wallMicros } = this.#deps;
-    this.#sinceMicros ??= wallMicros();
-    const untilMicros = isDueLater() ? Number.POSITIVE_INFINITY : this.#sinceMicros;
+    const { hints, replay, env, log, layout } = this.#deps;
+    this.#sinceMicros ??= env.clock.wallMicros();
+    // Clients may keep adding hints, so only a leaving node waits for newer ones. Other nodes replay them after the change.
+    const untilMicros = isLeaving(layout.map, layout.self.id) ? Number.POSITIVE_INFINITY : this.#sinceMicros;
     for (const target of [...hints.targets().keys()]) {
       if (this.#givenUp.has(target) || !(await this.#hasDue(target, untilMicros, isStopped))) continue;
       if (replay.rejectedMs(target) < rejectedMsMax) return target;
       this.#givenUp.add(target);
-      onGivenUp(target);
+      log.warn(
+        { peer: target },
+        `${target} keeps rejecting hints for acknowledged writes, so the membership change continues without them: if no other node has these writes, they are lost`,
+      );
     }
     return undefined;
   }
 
   async #hasDue(target: NodeId, untilMicros: number, isStopped: () => boolean): Promise<boolean> {
-    const { hints, isDue } = this.#deps;
+    const { hints } = this.#deps;
     while (!isStopped()) {
       this.#goBack(target);
       const places = await hints.oldest(target, this.#passed.get(target), pageSize);
       for (const place of places) {
         if (place.keptAtMicros > untilMicros) return false;
         const hint = await hints.at(target, place);
-        if (hint?.counted === true && isDue(place.recordKey)) return true;
+        if (hint?.counted === true && this.#isDue(place.recordKey)) return true;
         this.#passed.set(target, place);
       }
       if (places.length < pageSize && !this.#counted.has(target)) break;
     }
     return false;
+  }
+
+  #isDue(recordKey: Uint8Array): boolean {
+    const { layout } = this.#deps;
+    const owners = layout.ownersOfKey(recordKey);
+    return owners !== undefined && blocksChange(layout.map, layout.self.id, owners);
   }
 
   /** Hints that were skipped may count now. */

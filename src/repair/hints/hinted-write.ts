@@ -17,20 +17,21 @@ import { decodeRecord, encodedLength, encodeRecord } from '../../core/causality/
 import type { HintedWrite } from '../../core/coordinator/write-outcome.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import type { HintOutcome } from '../../core/repair/hint.ts';
+import { type HintOutcome, isLeaving } from '../../core/repair/hint.ts';
 import { crc32 } from '../../env/crc32.ts';
+import type { Env } from '../../env/env.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { EngineError } from '../../storage/engine.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
+import type { HintTargets } from './hint-keeper.ts';
 
 export interface HintedWriterDependencies {
   readonly hints: HintStore;
   readonly identity: OwnReplica & { readonly epochsLeft: number; ensureEpochs(): Promise<void> };
   readonly clock: HybridClock;
-  readonly wallMicros: () => number;
-  /** The newest known mark of a node's store. 0: none is known. */
-  readonly markOf: (node: NodeId) => number;
-  /** Whether this node is leaving the cluster. It would take its hints along. */
-  readonly isLeaving: () => boolean;
+  readonly env: Pick<Env, 'clock'>;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map'>;
+  readonly peers: Pick<HintTargets, 'storedMarkOf'>;
 }
 
 export interface HintedWriterOptions {
@@ -38,6 +39,11 @@ export interface HintedWriterOptions {
   readonly recordBytesMax: number;
   /** As at a replica. */
   readonly membersMax: number;
+}
+
+interface WrittenKey {
+  readonly recordKey: Uint8Array;
+  readonly bucket: Bucket;
 }
 
 export class HintedWriter {
@@ -56,7 +62,7 @@ export class HintedWriter {
    * write's turn. It returns false if nobody waits for the write any more.
    */
   write(
-    key: { readonly recordKey: Uint8Array; readonly bucket: Bucket },
+    key: WrittenKey,
     targets: readonly NodeId[],
     intent: ClientIntent,
     mayBegin: () => boolean,
@@ -67,17 +73,17 @@ export class HintedWriter {
   }
 
   async #write(
-    key: { readonly recordKey: Uint8Array; readonly bucket: Bucket },
+    key: WrittenKey,
     targets: readonly NodeId[],
     intent: ClientIntent,
     mayBegin: () => boolean,
   ): Promise<HintedWrite> {
-    const { identity, clock, wallMicros, isLeaving } = this.#deps;
+    const { identity, clock, env, layout } = this.#deps;
     let begun = false;
     try {
       while (identity.epochsLeft === 0) await identity.ensureEpochs();
       const { record: local, complete, unsent } = this.#known(key, targets);
-      if (isLeaving() || !mayBegin()) return { kind: 'abandoned' };
+      if (isLeaving(layout.map, layout.self.id) || !mayBegin()) return { kind: 'abandoned' };
       const decision = decide(local, intent, {
         bucket: key.bucket,
         own: {
@@ -85,7 +91,7 @@ export class HintedWriter {
           epochFloor: complete ? identity.epochFloor : Number.POSITIVE_INFINITY,
           nextEpoch: () => identity.nextEpoch(),
         },
-        nowMicros: wallMicros(),
+        nowMicros: env.clock.wallMicros(),
         tick: (after) => clock.tick(after),
         // No home is there to say which writes the closed epochs of the context stand for. A version that does not name them
         // would not replace them.
@@ -113,13 +119,13 @@ export class HintedWriter {
 
   #keep(
     target: NodeId,
-    { recordKey, bucket }: { readonly recordKey: Uint8Array; readonly bucket: Bucket },
+    { recordKey, bucket }: WrittenKey,
     bytes: Uint8Array,
     unsent: boolean,
   ): Promise<HintOutcome> {
     return this.#deps.hints.keep(target, recordKey, bytes, {
       policy: bucket.conflictPolicy,
-      receiverMark: this.#deps.markOf(target),
+      receiverMark: this.#deps.peers.storedMarkOf(target),
       counted: true,
       madeHere: true,
       unsent,
@@ -132,7 +138,7 @@ export class HintedWriter {
    * made all of it. Hints that another node asked for may lack writes that this node made.
    */
   #known(
-    key: { readonly recordKey: Uint8Array; readonly bucket: Bucket },
+    key: WrittenKey,
     targets: readonly NodeId[],
   ): {
     readonly record: VersionedRecord | undefined;

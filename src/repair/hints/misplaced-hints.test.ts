@@ -10,12 +10,12 @@ test('after a change of owners the hints of a target that is away are searched a
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   const replicas = [a, b];
-  const { look, replay } = startReplay(store.hints, targets, { homes: replicas });
+  const { look, layout } = startReplay(store.hints, targets, { homes: replicas });
   await look();
   replicas.shift();
   await look(60_000);
   expect([targets.b.deliveries, store.hints.targets().get(a)?.count]).toEqual([1, 1]);
-  replay.layoutChanged();
+  layout.adopt();
   await look();
   expect([targets.b.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
@@ -25,8 +25,8 @@ test('a hint that a write from before a change of owners leaves for a former own
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   const { record } = written(await store.write('other', 'v'));
-  const { look, replay } = startReplay(store.hints, targets, { homes: [b] });
-  replay.layoutChanged();
+  const { look, layout } = startReplay(store.hints, targets, { homes: [b] });
+  layout.adopt();
   await look();
   await keep(store, 'k', record, { counted: true });
   await look(31_000);
@@ -37,7 +37,7 @@ test('hints that come for a member that was declared lost go to the other homes 
   const store = await openStore();
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
-  const { look } = startReplay(store.hints, targets, { homes: [b], isLost: (node) => node === a });
+  const { look } = startReplay(store.hints, targets, { homes: [b], lost: [a] });
   for (const name of ['k1', 'k2', 'k3']) {
     await store.write(name, 'v');
     await look(2_000);

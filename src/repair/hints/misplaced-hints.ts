@@ -7,12 +7,13 @@
  */
 
 import type { NodeId } from '../../core/identity.ts';
+import { lostTargets } from '../../core/repair/hint.ts';
 import type { Env } from '../../env/env.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 
 export interface MisplacedHintsDependencies {
   readonly env: Pick<Env, 'clock'>;
-  readonly isMember: (node: NodeId) => boolean;
-  readonly isLost: (node: NodeId) => boolean;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'isMember' | 'onChange'>;
 }
 
 /** How often to search if there may be more strays. */
@@ -34,10 +35,11 @@ export class MisplacedHints {
   constructor(dependencies: MisplacedHintsDependencies, writesEndMs: number) {
     this.#deps = dependencies;
     this.#writesEndMs = writesEndMs;
+    dependencies.layout.onChange(() => this.#layoutChanged());
   }
 
   /** Keys may have other homes now, so all hints are searched again. */
-  layoutChanged(): void {
+  #layoutChanged(): void {
     this.#searchedMs.clear();
     this.#left.clear();
     this.#settledMs = this.#deps.env.clock.monotonicMs() + this.#writesEndMs;
@@ -50,12 +52,13 @@ export class MisplacedHints {
 
   /** Whether to search now. If so, the caller does. */
   begin(target: NodeId): boolean {
-    const { env, isMember, isLost } = this.#deps;
+    const { env, layout } = this.#deps;
     const nowMs = env.clock.monotonicMs();
     const lastMs = this.#searchedMs.get(target);
     if (lastMs !== undefined) {
-      const foundAll = isMember(target) && !this.#left.has(target) && lastMs >= this.#settledMs;
-      const pauseMs = isLost(target) ? lostMs : foundAll ? Number.POSITIVE_INFINITY : misplacedMs;
+      const foundAll = layout.isMember(target) && !this.#left.has(target) && lastMs >= this.#settledMs;
+      const isLost = lostTargets(layout.map, layout.self.id).includes(target);
+      const pauseMs = isLost ? lostMs : foundAll ? Number.POSITIVE_INFINITY : misplacedMs;
       if (nowMs < lastMs + pauseMs) return false;
     }
     this.#left.delete(target);

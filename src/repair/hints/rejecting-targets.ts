@@ -4,13 +4,15 @@
  */
 
 import type { NodeId } from '../../core/identity.ts';
+import { Backoff } from '../../env/backoff.ts';
 import type { Env } from '../../env/env.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
+import type { HintTargets } from './hint-keeper.ts';
 
 export interface RejectingTargetsDependencies {
   readonly hints: Pick<HintStore, 'targets'>;
-  readonly env: Pick<Env, 'clock'>;
-  readonly isUp: (node: NodeId) => boolean;
+  readonly env: Pick<Env, 'clock' | 'random'>;
+  readonly peers: Pick<HintTargets, 'isUp'>;
 }
 
 /** How many hints of a target were confirmed and refused in one run. */
@@ -27,7 +29,7 @@ const pauseMsMax = 30_000;
 export class RejectingTargets {
   readonly #deps: RejectingTargetsDependencies;
   readonly #firstPauseMs: number;
-  readonly #pauses = new Map<NodeId, { readonly pauseMs: number; readonly untilMs: number }>();
+  readonly #pauses = new Map<NodeId, { readonly backoff: Backoff; readonly untilMs: number }>();
   /** Since when all hints of a target have been refused, and whether it was up the last time. */
   readonly #rejected = new Map<NodeId, { readonly sinceMs: number; readonly wasUp: boolean }>();
 
@@ -51,14 +53,14 @@ export class RejectingTargets {
 
   /** Called from time to time. */
   forgetAbsent(): void {
-    const { hints, isUp } = this.#deps;
+    const { hints, peers } = this.#deps;
     for (const target of this.#pauses.keys()) {
       // A target that comes back may have been repaired meanwhile, and may have missed more writes.
-      if (!hints.targets().has(target) || !isUp(target)) this.#pauses.delete(target);
+      if (!hints.targets().has(target) || !peers.isUp(target)) this.#pauses.delete(target);
     }
     for (const [target, { wasUp }] of this.#rejected) {
       // A target that is away refuses nothing. Nodes that own its keys now still may.
-      if (!hints.targets().has(target) || (wasUp && !isUp(target))) this.#rejected.delete(target);
+      if (!hints.targets().has(target) || (wasUp && !peers.isUp(target))) this.#rejected.delete(target);
     }
   }
 
@@ -69,9 +71,12 @@ export class RejectingTargets {
     } else if (rejected > 0) {
       const nowMs = this.#deps.env.clock.monotonicMs();
       this.#rejected.set(target, { sinceMs: this.#rejected.get(target)?.sinceMs ?? nowMs, wasUp: isUp });
-      const lastMs = this.#pauses.get(target)?.pauseMs;
-      const pauseMs = lastMs === undefined ? this.#firstPauseMs : Math.min(pauseMsMax, 2 * lastMs);
-      this.#pauses.set(target, { pauseMs, untilMs: nowMs + pauseMs });
+      // No jitter: the replay interval already spreads the attempts of different nodes.
+      const random = { ...this.#deps.env.random, fraction: () => 1 };
+      const backoff =
+        this.#pauses.get(target)?.backoff ??
+        new Backoff({ random }, { msMin: this.#firstPauseMs, msMax: pauseMsMax });
+      this.#pauses.set(target, { backoff, untilMs: nowMs + backoff.next() });
     }
   }
 }

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { partitionId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { IndexedTombstone } from '../../storage/stores/tombstone-store.ts';
 import { TombstoneCollection } from './tombstone-collection.ts';
 import type { CheckedPlace } from './tombstone-policy.ts';
@@ -27,27 +28,30 @@ test('a walk reads records that are due or overdue, and asks the throttle for th
       },
       check: {
         stateOf: () => ({ kind: 'waiting', overdue: false }),
+        isForgettable: () => false,
         comparedOf: () => ({ ...replicas, collectedMark: 0 }),
       },
-      log: { advance: async () => undefined },
+      exchanges: { advance: async () => undefined },
       collectLinearizable: async () => {},
       records: {
         place: (recordKey) => ({ recordKey, partition: partitionId(1), bucket: { replication: 3 } }),
-        readStored: ({ recordKey }) => {
+      },
+      replica: {
+        readDisk: ({ recordKey }) => {
           read.push(...recordKey);
           return { kind: 'found', record: recordKey };
         },
         isPending: () => false,
-        remove: () => false,
+        remove: () => ({ kind: 'kept' }),
       },
       runningMs: () => nowMs,
-      isReplica: () => true,
+      layout: { self: {}, placementFor: () => ({ isReplica: () => true }) } as unknown as ClusterLayout,
       throttle: { take: async (keys) => void taken.push(keys) },
       onError: (error) => {
         throw error;
       },
     },
-    { graceMs },
+    graceMs,
   );
   await collection.pass();
   expect([read, taken]).toEqual([[1, 3], [2]]);

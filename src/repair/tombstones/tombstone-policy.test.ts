@@ -1,8 +1,8 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { nextReplicaId, nodeId, partitionId, replicaId } from '../../core/identity.ts';
-import type { Placement } from '../../core/layout/placement.ts';
 import { type HintedPlace, TombstonePolicy, type TombstonePolicyDependencies } from './tombstone-policy.ts';
 
 const [self, replica, stranger] = [1, 2, 3];
@@ -16,19 +16,33 @@ const lastWriteWins: HintedPlace = {
   bucket: { ...place.bucket, conflictPolicy: 'last-write-wins' },
 };
 
-/** Node `a` with the store 1, and `b` with 2, are the homes; the store 3 is of another member. */
-const check = new TombstonePolicy(
-  {
-    self: nodeId('a'),
-    replicaId: self,
+/** A policy on node `a`. The test may keep changing `layout`. */
+function policyWith(dependencies: object, layout: object = {}): TombstonePolicy {
+  const defaults = {
+    self: { id: nodeId('a') },
+    map: {},
     buckets: new Map(),
-    placementFor: () => ({ homes: () => [nodeId('a'), nodeId('b')] }) as unknown as Placement,
-    log: {
+    partitions: 1,
+    hash64: () => ({ high: 0, low: 0 }),
+    placementFor: () => ({ homes: () => [nodeId('a'), nodeId('b')] }),
+  };
+  const all = {
+    layout: Object.setPrototypeOf(layout, defaults),
+    identity: { replicaId: self },
+    clock: { now: 1e12 },
+    ...dependencies,
+  };
+  return new TombstonePolicy(all as unknown as TombstonePolicyDependencies, 1_000);
+}
+
+/** Node `a` with the store 1, and `b` with 2, are the homes; the store 3 is of another member. */
+const check = policyWith(
+  {
+    exchanges: {
       isElsewhere: (id: number, replicas: readonly string[]) => id === stranger && replicas.join() === 'b',
     },
-    isSettled: ({ epoch }: { readonly epoch: number }) => epoch < 3,
-  } as unknown as TombstonePolicyDependencies,
-  { partitions: 1, graceMs: 1_000 },
+  },
+  { map: { settled: [{ store: stranger, newest: 2 }] } },
 );
 
 const writtenAt = 5_000;
@@ -86,51 +100,35 @@ test('a deletion of this store is collected whatever its epochs are named by, an
     deletableBeforeMs: 1e9,
     collectedMark: 1,
   };
-  let isStrangerSettled = false;
-  const alone = new TombstonePolicy(
+  const map = { settled: [] as object[] };
+  const alone = policyWith(
     {
-      self: nodeId('a'),
-      replicaId: self,
-      placementFor: () => ({ homes: () => [nodeId('a'), nodeId('b')] }) as unknown as Placement,
-      buckets: new Map(),
-      ownersChange: () => false,
-      log: { of: () => compared, mayBeElsewhere: () => true },
-      isSettled: () => isStrangerSettled,
-      store: { arrivedAtMs: () => 1 },
+      exchanges: { of: () => compared, mayBeElsewhere: () => true },
+      index: { arrivedAtMs: () => 1 },
       runningMs: () => 1e9,
-      hybridMicros: () => 1e12,
-    } as unknown as TombstonePolicyDependencies,
-    { partitions: 1, graceMs: 1_000 },
+    },
+    { map },
   );
   expect(alone.stateOf(place, deletionBy(self)).kind).toBe('deletable');
   expect(alone.stateOf(place, deletionBy(nextReplicaId(self))).kind).toBe('deletable');
   expect(alone.stateOf(place, deletionBy(stranger)).kind).toBe('waiting');
   // That store was a home when it made the deletion, or has handed its hints over since.
-  isStrangerSettled = true;
+  map.settled = [{ store: stranger, newest: 1 }];
   expect(alone.stateOf(place, deletionBy(stranger)).kind).toBe('deletable');
 });
 
 test('a deletion is overdue until its other homes have been compared with, and no longer', () => {
   const arrivedAtMs = 5_000;
   let confirmedBeforeMs: number | undefined;
-  const waiting = new TombstonePolicy(
-    {
-      self: nodeId('a'),
-      replicaId: self,
-      placementFor: () => ({ homes: () => [nodeId('a'), nodeId('b')] }) as unknown as Placement,
-      // An earlier comparison is relied on, and says nothing of what came after it.
-      buckets: new Map(),
-      ownersChange: () => false,
-      log: {
-        of: () => ({ confirmedBeforeMs, collectableBeforeMs: 1, deletableBeforeMs: 1, collectedMark: 1 }),
-        mayBeElsewhere: () => false,
-      },
-      store: { arrivedAtMs: () => arrivedAtMs },
-      runningMs: () => arrivedAtMs + 2_001,
-      hybridMicros: () => 1e12,
-    } as unknown as TombstonePolicyDependencies,
-    { partitions: 1, graceMs: 1_000 },
-  );
+  const waiting = policyWith({
+    // An earlier comparison is relied on, and says nothing of what came after it.
+    exchanges: {
+      of: () => ({ confirmedBeforeMs, collectableBeforeMs: 1, deletableBeforeMs: 1, collectedMark: 1 }),
+      mayBeElsewhere: () => false,
+    },
+    index: { arrivedAtMs: () => arrivedAtMs },
+    runningMs: () => arrivedAtMs + 2_001,
+  });
   const stateAfter = (comparedMs: number | undefined): unknown => {
     confirmedBeforeMs = comparedMs;
     return waiting.stateOf(place, deletionBy(self));
@@ -141,19 +139,15 @@ test('a deletion is overdue until its other homes have been compared with, and n
 });
 
 test('while owners change nothing is aged or collectable, and a new map gives the other homes time to be compared with', () => {
-  let step: 'both' | undefined;
   let compared: number | undefined = 90_000;
   const nowMs = 100_000;
   const buckets = new Map([['default', { replication: 2 }]]);
-  const changing = new TombstonePolicy(
+  const layout = { buckets, step: undefined as string | undefined };
+  const mapOf = (id: string) => ({ present: { members: [{ id }], buckets: [] } }) as unknown as ClusterMap;
+  let resets = 0;
+  const changing = policyWith(
     {
-      self: nodeId('a'),
-      replicaId: self,
-      placementFor: () => ({ homes: () => [nodeId('a'), nodeId('b')] }) as unknown as Placement,
-      ownersChange: () => step !== undefined,
-      buckets,
-      hash64: () => ({ high: 0, low: 0 }),
-      log: {
+      exchanges: {
         of: () => ({
           confirmedBeforeMs: compared,
           collectableBeforeMs: compared,
@@ -161,12 +155,12 @@ test('while owners change nothing is aged or collectable, and a new map gives th
           collectedMark: 1,
         }),
         mayBeElsewhere: () => false,
+        ownersChanged: () => resets++,
       },
-      store: { arrivedAtMs: () => 1 },
+      index: { arrivedAtMs: () => 1 },
       runningMs: () => nowMs,
-      hybridMicros: () => 1e12,
-    } as unknown as TombstonePolicyDependencies,
-    { partitions: 1, graceMs: 1_000 },
+    },
+    layout,
   );
   const recordKey = new TextEncoder().encode('default\0key');
   const says = (): readonly unknown[] => [
@@ -175,40 +169,40 @@ test('while owners change nothing is aged or collectable, and a new map gives th
     changing.stateOf(place, deletionBy(self)).kind,
   ];
   expect(says()).toEqual([true, true, 'deletable']);
-  step = 'both';
+  layout.step = 'both';
   expect(says()).toEqual([false, false, 'waiting']);
-  step = undefined;
+  layout.step = undefined;
   expect(says()).toEqual([true, true, 'deletable']);
 
   // What lies there of a bucket that was removed once was not part of any comparison until the bucket came back.
   const left = { ...place, recordKey: new TextEncoder().encode('again\0key') };
   buckets.set('again', { replication: 2 });
-  changing.layoutChanged({ areOwnersNew: false });
+  changing.layoutChanged(mapOf('a'), mapOf('a'));
   expect(changing.stateOf(left, deletionBy(self)).kind).toBe('waiting');
   expect(says()).toEqual([true, true, 'deletable']);
 
   compared = undefined;
   expect(changing.stateOf(place, deletionBy(self))).toEqual({ kind: 'waiting', overdue: true });
-  changing.layoutChanged({ areOwnersNew: false });
+  changing.layoutChanged(mapOf('a'), mapOf('a'));
   expect(changing.stateOf(place, deletionBy(self))).toEqual({ kind: 'waiting', overdue: true });
-  changing.layoutChanged({ areOwnersNew: true });
+  expect(resets).toBe(0);
+  changing.layoutChanged(mapOf('b'), mapOf('a'));
+  expect(resets).toBe(1);
   expect(changing.stateOf(place, deletionBy(self))).toEqual({ kind: 'waiting', overdue: false });
 });
 
 test('deletions that wait for a slow disk are not all looked up again for each further one', () => {
   let lookups = 0;
-  const busy = new TombstonePolicy(
-    {
-      buckets: new Map(),
-      store: { put: async () => undefined },
-      runningMs: () => 0,
+  const busy = policyWith({
+    index: { put: async () => undefined },
+    runningMs: () => 0,
+    replica: {
       isPending: () => {
         lookups++;
         return true;
       },
-    } as unknown as TombstonePolicyDependencies,
-    { partitions: 1, graceMs: 1_000 },
-  );
+    },
+  });
   const count = 10_000;
   const deletion = deletionBy(self);
   for (let i = 0; i < count; i++)

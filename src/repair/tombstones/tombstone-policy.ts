@@ -5,17 +5,21 @@
  */
 
 import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
-import type { Actor } from '../../core/causality/clocks.ts';
+import type { Actor, HybridClock } from '../../core/causality/clocks.ts';
 import { decodeRecord, decodeRecordClock } from '../../core/causality/record-codec.ts';
+import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { isSettled as isActorSettled } from '../../core/cluster-map/settled-stores.ts';
 import { type NodeId, type PartitionId, storeOf } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import type { Placement } from '../../core/layout/placement.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
-import { type Hash64, partitionOf, tokenOf } from '../../core/layout/token.ts';
+import { hasSameOwners } from '../../core/layout/same-owners.ts';
+import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { isLinearizableRecord, mayGo } from '../../core/linearizable/linearizable-record-codec.ts';
+import { isHintOutdated } from '../../core/repair/hint.ts';
 import {
-  type Death,
   deathOfEncoded,
+  isAged,
   isCollectable,
   isDeletable,
   isSettled,
@@ -25,37 +29,25 @@ import {
 } from '../../core/repair/tombstone.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
 import type { ExchangeLog, ReplicasCompared } from '../anti-entropy/exchange-log.ts';
 
 export interface TombstonePolicyDependencies {
-  readonly self: NodeId;
-  readonly hash64: Hash64;
-  readonly buckets: ReadonlyMap<string, Pick<Bucket, 'replication'>>;
-  readonly placementFor: (replication: number) => Placement;
-  /** Whether owners are changing. Then nodes other than the homes may hold a key, and nothing about it may be forgotten. */
-  readonly ownersChange: () => boolean;
-  readonly store: Pick<TombstoneStore, 'put' | 'remove' | 'arrivedAtMs'>;
-  readonly log: Pick<ExchangeLog, 'of' | 'mayBeElsewhere' | 'isElsewhere'>;
-  /** Whether the actor's store keeps no write of this actor that nobody else has seen: see `SettledStore`. */
-  readonly isSettled: (actor: Actor) => boolean;
-  /** This store's id. */
-  readonly replicaId: number;
+  readonly layout: Pick<
+    ClusterLayout,
+    'self' | 'map' | 'step' | 'buckets' | 'hash64' | 'partitions' | 'placementFor'
+  >;
+  readonly identity: Pick<IdentityStore, 'replicaId' | 'bornMark'>;
+  readonly index: Pick<TombstoneStore, 'put' | 'remove' | 'arrivedAtMs' | 'collected'>;
+  readonly exchanges: Pick<ExchangeLog, 'of' | 'mayBeElsewhere' | 'isElsewhere' | 'ownersChanged'>;
+  readonly replica: { isPending(recordKey: Uint8Array): boolean };
+  readonly clock: Pick<HybridClock, 'now'>;
   /** Running time of this node's store. */
   readonly runningMs: () => number;
-  /** The hybrid clock. */
-  readonly hybridMicros: () => number;
-  /** Whether a change of the record is on its way to the disk. */
-  readonly isPending: (recordKey: Uint8Array) => boolean;
   /** Called with background errors of the store. The store's own listeners stop the node. */
   readonly onError: (error: unknown) => void;
-}
-
-export interface TombstonePolicyOptions {
-  /** The number of partitions. */
-  readonly partitions: number;
-  /** See `tombstones.grace_ms`. */
-  readonly graceMs: number;
 }
 
 /** Where a record belongs. */
@@ -88,7 +80,7 @@ const arrivingMin = 4_096;
 
 export class TombstonePolicy {
   readonly #deps: TombstonePolicyDependencies;
-  readonly #options: TombstonePolicyOptions;
+  readonly #graceMs: number;
   /** Tombstones that were on their way to the disk at the last check, and when their first and last changes arrived. */
   readonly #arriving = new Map<
     string,
@@ -103,17 +95,22 @@ export class TombstonePolicy {
   /** Running time since when a bucket has existed, for buckets that were created while this process ran. */
   readonly #bucketSinceMs = new Map<string, number>();
 
-  constructor(dependencies: TombstonePolicyDependencies, options: TombstonePolicyOptions) {
+  constructor(dependencies: TombstonePolicyDependencies, graceMs: number) {
     this.#deps = dependencies;
-    this.#options = options;
-    this.#bucketNames = new Set(dependencies.buckets.keys());
+    this.#graceMs = graceMs;
+    this.#bucketNames = new Set(dependencies.layout.buckets.keys());
   }
 
-  /** Follows a new cluster map. `areOwnersNew`: keys may have other owners now, and none of them has been compared with yet. */
-  layoutChanged({ areOwnersNew }: { readonly areOwnersNew: boolean }): void {
-    const { buckets, runningMs } = this.#deps;
+  /** Must be called for each new cluster map before the node serves any request under it. */
+  layoutChanged(map: ClusterMap, before: ClusterMap): void {
+    const { layout, exchanges, runningMs } = this.#deps;
+    const { buckets } = layout;
     const nowMs = runningMs();
-    if (areOwnersNew) this.#ownersSinceMs = nowMs;
+    // Only new owners reset the exchanges. Otherwise a cluster that gets a new bucket every day would never collect a tombstone.
+    if (!hasSameOwners(map, before)) {
+      exchanges.ownersChanged();
+      this.#ownersSinceMs = nowMs;
+    }
     for (const name of buckets.keys()) if (!this.#bucketNames.has(name)) this.#bucketSinceMs.set(name, nowMs);
     this.#bucketNames = new Set(buckets.keys());
   }
@@ -127,10 +124,10 @@ export class TombstonePolicy {
     before: Uint8Array | 'damaged' | undefined,
     after: Uint8Array | undefined,
   ): void {
-    const { store, onError } = this.#deps;
+    const { index, onError } = this.#deps;
     if (after === undefined) {
       // Queued before the record, because a record without an entry counts as just arrived.
-      store.remove(partition, recordKey).catch(onError);
+      index.remove(partition, recordKey).catch(onError);
       return;
     }
     if (isLinearizableRecord(after) ? !mayGo(after) : deathOfEncoded(after) === undefined) return;
@@ -155,20 +152,20 @@ export class TombstonePolicy {
    * not look equal.
    */
   isAged(recordKey: Uint8Array, record: Uint8Array): boolean {
-    if (this.#deps.ownersChange()) return false;
+    if (this.#areOwnersChanging) return false;
     const death = deathOfEncoded(record);
     const rules = this.#rules();
-    if (death === undefined || !isOldEnough(death, rules)) return false;
+    if (death === undefined || !isAged(death, rules)) return false;
     const place = this.#place(recordKey);
     return place !== undefined && isSettled(death, this.#times(place, digest64(record)), rules);
   }
 
   /** Whether reads have to answer the record as absent: see `isCollectable` in core. */
   isCollectable(place: CheckedPlace, record: Uint8Array): boolean {
-    if (this.#deps.ownersChange()) return false;
+    if (this.#areOwnersChanging) return false;
     const death = deathOfEncoded(record);
     const rules = this.#rules();
-    if (death === undefined || !isOldEnough(death, rules)) return false;
+    if (death === undefined || !isAged(death, rules)) return false;
     return (
       isCollectable(death, this.#times(place, digest64(record)), rules) &&
       !this.#isKnownElsewhere(place, record)
@@ -180,7 +177,7 @@ export class TombstonePolicy {
    * other homes have held the record for long, and that none of them accepts an older store.
    */
   isForgettable(place: CheckedPlace, record: Uint8Array): boolean {
-    if (this.#deps.ownersChange()) return false;
+    if (this.#areOwnersChanging) return false;
     const { arrivedAtMs, deletableBeforeMs } = this.#times(place, digest64(record));
     return arrivedAtMs !== undefined && deletableBeforeMs !== undefined && arrivedAtMs < deletableBeforeMs;
   }
@@ -190,10 +187,10 @@ export class TombstonePolicy {
    * Throws EngineError.
    */
   ageMs({ recordKey, partition }: Omit<CheckedPlace, 'bucket'>, record: Uint8Array): number {
-    const { store, runningMs } = this.#deps;
+    const { index, runningMs } = this.#deps;
     const arrivedAtMs =
       this.#arriving.get(mapKeyOf(recordKey))?.lastMs ??
-      store.arrivedAtMs(partition, recordKey, digest64(record));
+      index.arrivedAtMs(partition, recordKey, digest64(record));
     // Running time is rounded down, so the record may have arrived up to a millisecond later.
     if (arrivedAtMs !== undefined) return Math.max(0, runningMs() - arrivedAtMs - 1);
     this.#arrived(partition, recordKey.slice(), digest64(record));
@@ -205,7 +202,7 @@ export class TombstonePolicy {
     const death = deathOfEncoded(record);
     if (death === undefined) return { kind: 'alive' };
     const rules = this.#rules();
-    if (this.#deps.ownersChange() || !isOldEnough(death, rules)) return { kind: 'waiting', overdue: false };
+    if (this.#areOwnersChanging || !isAged(death, rules)) return { kind: 'waiting', overdue: false };
     const times = this.#times(place, digest64(record));
     if (this.#isKnownElsewhere(place, record)) return { kind: 'waiting', overdue: false };
     if (isDeletable(death, times, rules)) {
@@ -220,28 +217,46 @@ export class TombstonePolicy {
     return { kind: 'waiting', overdue: !isConfirmed && waitedMs > 2 * rules.graceMs };
   }
 
+  /** Whether this node must reject a hint: see `isHintOutdated` in core. Throws MalformedError for an invalid record. */
+  isHintOutdated(place: HintedPlace, record: Uint8Array, receiverMark: number): boolean {
+    const { index, identity } = this.#deps;
+    const collected = index.collected(place.partition);
+    const marks = { receiverMark, collectedMark: collected.mark, bornMark: identity.bornMark };
+    return isHintOutdated(marks, () => this.outlives(place, record, collected));
+  }
+
   /**
    * Whether a late hint may be taken although `collected` was collected here: see `outlivesCollected` in core. Tombstones that
    * name a member which is not a home of the key may stay (`#isKnownElsewhere`). Throws MalformedError for bytes that are not a
    * record.
    */
-  outlives({ partition, bucket }: HintedPlace, record: Uint8Array, { diedMicros }: Collected): boolean {
-    const replicas = this.#otherReplicasOf(partition, bucket.replication);
-    const { log, isSettled } = this.#deps;
+  outlives(place: HintedPlace, record: Uint8Array, { diedMicros }: Collected): boolean {
+    const replicas = this.#otherReplicasOf(place);
+    const { exchanges, layout } = this.#deps;
     const isElsewhere = (coordinatingReplica: Actor): boolean =>
       !this.#isOwn(coordinatingReplica.replica) &&
-      log.isElsewhere(coordinatingReplica.replica, replicas) &&
-      !isSettled(coordinatingReplica);
-    return outlivesCollected(decodeRecord(record, crc32), diedMicros, bucket.conflictPolicy, isElsewhere);
+      exchanges.isElsewhere(coordinatingReplica.replica, replicas) &&
+      !isActorSettled(layout.map.settled, coordinatingReplica);
+    return outlivesCollected(
+      decodeRecord(record, crc32),
+      diedMicros,
+      place.bucket.conflictPolicy,
+      isElsewhere,
+    );
   }
 
   /** What has been compared of a partition, for collection, which checks many of its keys. */
-  comparedOf(partition: PartitionId, replication: number): ReplicasCompared {
-    return this.#deps.log.of(replication, this.#otherReplicasOf(partition, replication));
+  comparedOf(place: CheckedPlace): ReplicasCompared {
+    return this.#deps.exchanges.of(stableOwnerClass(place.bucket.replication), this.#otherReplicasOf(place));
+  }
+
+  /** During a membership change, nodes other than the replicas may hold a key, so nothing may be collected. */
+  get #areOwnersChanging(): boolean {
+    return this.#deps.layout.step !== undefined;
   }
 
   #arrived(partition: PartitionId, recordKey: Uint8Array, digest: Uint8Array): void {
-    const { store, runningMs, onError } = this.#deps;
+    const { index, runningMs, onError } = this.#deps;
     const atMs = runningMs();
     if (this.#arriving.size >= this.#checkAt) this.#dropStored();
     const name = mapKeyOf(recordKey);
@@ -250,12 +265,12 @@ export class TombstonePolicy {
     const arriving = this.#arriving.get(name);
     if (arriving === undefined) this.#arriving.set(name, { recordKey, atMs, lastMs: atMs });
     else arriving.lastMs = atMs;
-    store.put({ partition, recordKey, arrivedAtMs: atMs, digest }).catch(onError);
+    index.put({ partition, recordKey, arrivedAtMs: atMs, digest }).catch(onError);
   }
 
   #dropStored(): void {
     for (const [name, { recordKey }] of this.#arriving) {
-      if (!this.#deps.isPending(recordKey)) this.#arriving.delete(name);
+      if (!this.#deps.replica.isPending(recordKey)) this.#arriving.delete(name);
     }
     // Behind a slow disk all of them may be left. Looking them up again for each further one would stop the node.
     this.#checkAt = Math.max(arrivingMin, 2 * this.#arriving.size);
@@ -266,31 +281,34 @@ export class TombstonePolicy {
    * nobody may forget that it was superseded. Writes at ANY leave such dots when no home could be reached. The dots of former
    * homes look the same until the change of owners has ended.
    */
-  #isKnownElsewhere({ partition, bucket }: CheckedPlace, record: Uint8Array): boolean {
-    const { log, isSettled } = this.#deps;
-    const replicas = this.#otherReplicasOf(partition, bucket.replication);
+  #isKnownElsewhere(place: CheckedPlace, record: Uint8Array): boolean {
+    const { exchanges, layout } = this.#deps;
+    const replicas = this.#otherReplicasOf(place);
     return decodeRecordClock(record, crc32).some(
-      (dot) => !this.#isOwn(dot.replica) && log.mayBeElsewhere(dot.replica, replicas) && !isSettled(dot),
+      (dot) =>
+        !this.#isOwn(dot.replica) &&
+        exchanges.mayBeElsewhere(dot.replica, replicas) &&
+        !isActorSettled(layout.map.settled, dot),
     );
   }
 
   #isOwn(replica: number): boolean {
-    return storeOf(replica) === storeOf(this.#deps.replicaId);
+    return storeOf(replica) === storeOf(this.#deps.identity.replicaId);
   }
 
   #rules(): TombstoneRules {
-    const { hybridMicros, runningMs } = this.#deps;
-    return { graceMs: this.#options.graceMs, nowMicros: hybridMicros(), nowMs: runningMs() };
+    const { clock, runningMs } = this.#deps;
+    return { graceMs: this.#graceMs, nowMicros: clock.now, nowMs: runningMs() };
   }
 
   #times(place: CheckedPlace, digest: Uint8Array): TombstoneTimes & ReplicasCompared {
-    const { partition, recordKey, bucket } = place;
-    const arrivedAtMs = this.#deps.store.arrivedAtMs(partition, recordKey, digest);
+    const { partition, recordKey } = place;
+    const arrivedAtMs = this.#deps.index.arrivedAtMs(partition, recordKey, digest);
     // The entry was lost, or the store is of an earlier release. From now on the time of arrival is known.
     if (arrivedAtMs === undefined && !this.#arriving.has(mapKeyOf(recordKey))) {
       this.#arrived(partition, recordKey.slice(), digest);
     }
-    const compared = this.comparedOf(partition, bucket.replication);
+    const compared = this.comparedOf(place);
     return { arrivedAtMs: arrivedAtMs && Math.max(arrivedAtMs, this.#bucketSince(recordKey)), ...compared };
   }
 
@@ -301,19 +319,20 @@ export class TombstonePolicy {
   }
 
   #place(recordKey: Uint8Array): CheckedPlace | undefined {
-    const bucket = this.#deps.buckets.get(bucketNameOf(recordKey));
+    const { buckets, hash64, partitions } = this.#deps.layout;
+    const bucket = buckets.get(bucketNameOf(recordKey));
     if (bucket === undefined) return undefined;
-    const partition = partitionOf(tokenOf(this.#deps.hash64, recordKey), this.#options.partitions);
+    const partition = partitionOf(tokenOf(hash64, recordKey), partitions);
     return { recordKey, partition, bucket };
   }
 
-  #otherReplicasOf(partition: PartitionId, replication: number): readonly NodeId[] {
-    const { placementFor, self } = this.#deps;
-    const replicas = placementFor(replication).homes(partition);
+  #otherReplicasOf({ partition, bucket }: CheckedPlace): readonly NodeId[] {
+    const { placementFor, self } = this.#deps.layout;
+    const replicas = placementFor(stableOwnerClass(bucket.replication)).homes(partition);
     // For each partition this is the same array until the map changes.
     let others = this.#otherReplicas.get(replicas);
     if (others === undefined) {
-      others = replicas.filter((replica) => replica !== self);
+      others = replicas.filter((replica) => replica !== self.id);
       this.#otherReplicas.set(replicas, others);
     }
     return others;
@@ -323,9 +342,4 @@ export class TombstonePolicy {
 /** A sixteenth of the grace. */
 function aheadMicros({ graceMs }: TombstoneRules): number {
   return Math.ceil(graceMs / 16) * 1_000;
-}
-
-/** Checked first, because most tombstones that are read are young. */
-function isOldEnough({ deadSinceMicros }: Death, { nowMicros, graceMs }: TombstoneRules): boolean {
-  return nowMicros - deadSinceMicros > graceMs * 1_000;
 }

@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { nodeId } from '../../core/identity.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import type { PeerExchanges } from '../../core/repair/peer-exchanges.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
@@ -19,7 +20,7 @@ test('comparisons under other rules are forgotten, and nothing else is', async (
     commit: new GroupCommit({ engine, env: systemEnv() }),
   });
   const rules = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
-  const exchanges = { peer: nodeId('n2'), replication: 3, kept };
+  const exchanges = { peer: nodeId('n2'), ownerClass: stableOwnerClass(3), kept };
   await store.keepUnder(rules);
   await store.putExchanges(exchanges, { sync: true });
   await store.putFence(7, { process, mark: 3 });

@@ -12,13 +12,13 @@
 
 import { equalBytes } from '../../core/bytes.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
-import type {
-  EndedExchange,
-  MaturingExchange,
-  PeerExchanges,
-  ReliedExchange,
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
+import {
+  exchangesKeptMax,
+  type MaturingExchange,
+  type PeerExchanges,
+  type ReliedExchange,
 } from '../../core/repair/peer-exchanges.ts';
-import { exchangesKeptMax } from '../../core/repair/peer-exchanges.ts';
 import type { Fence } from '../../core/repair/store-fence.ts';
 import type { StorageEngine } from '../engine.ts';
 import type { GroupCommit } from '../engines/group-commit.ts';
@@ -34,8 +34,14 @@ export interface ExchangeStoreDependencies {
 /** What is kept of the comparisons with one peer, for one replication. */
 export interface StoredExchanges {
   readonly peer: NodeId;
-  readonly replication: number;
+  readonly ownerClass: OwnerClass;
   readonly kept: PeerExchanges;
+}
+
+export interface StoredExchangeLog {
+  readonly comparisons: readonly StoredExchanges[];
+  readonly fences: ReadonlyMap<number, Fence>;
+  readonly stores: ReadonlyMap<NodeId, readonly number[]>;
 }
 
 const prefix = 0x07;
@@ -85,11 +91,7 @@ export class ExchangeStore {
   }
 
   /** All that is stored. Rejects with EngineError. */
-  async read(): Promise<{
-    readonly comparisons: readonly StoredExchanges[];
-    readonly fences: ReadonlyMap<number, Fence>;
-    readonly stores: ReadonlyMap<NodeId, readonly number[]>;
-  }> {
+  async read(): Promise<StoredExchangeLog> {
     const exchanges: StoredExchanges[] = [];
     const stores = new Map<NodeId, readonly number[]>();
     const fences = new Map<number, Fence>();
@@ -101,7 +103,7 @@ export class ExchangeStore {
       if (key[1] === exchangeKind && key.length > 3) {
         const kept = numbers === undefined ? undefined : exchangesIn(numbers);
         if (kept === undefined) continue;
-        exchanges.push({ peer: nodeAt(key, 3), replication: key[2] as number, kept });
+        exchanges.push({ peer: nodeAt(key, 3), ownerClass: key[2] as OwnerClass, kept });
       } else if (key[1] === fenceKind && key.length === 10) {
         const replicaId = readNumber64(key.subarray(2));
         const fence = numbers === undefined ? undefined : fenceIn(numbers);
@@ -115,14 +117,14 @@ export class ExchangeStore {
 
   /** Rejects with EngineError. */
   putExchanges(
-    { peer, replication, kept }: StoredExchanges,
+    { peer, ownerClass, kept }: StoredExchanges,
     options: { readonly sync: boolean },
   ): Promise<void> {
     const id = new TextEncoder().encode(peer);
     const numbers = [kept.maturing.length, kept.relied.length];
     for (const each of kept.maturing) numbers.push(...numbersOf(each));
     for (const each of kept.relied) numbers.push(...numbersOf(each), each.reliedAtMs);
-    return this.#put(Uint8Array.of(prefix, exchangeKind, replication, ...id), numbers, options.sync);
+    return this.#put(Uint8Array.of(prefix, exchangeKind, ownerClass, ...id), numbers, options.sync);
   }
 
   /** On stable storage when it resolves. Rejects with EngineError. */
@@ -188,24 +190,15 @@ function exchangesIn(numbers: readonly number[]): PeerExchanges | undefined {
 }
 
 function maturingAt(numbers: readonly number[], at: number): MaturingExchange {
-  const [startedAtMs, endedAtMs, replicaId, generation, openedAtMark, peerMark, ownMark, ownMarkAtMs] =
-    numbers.slice(at, at + numbersOfMaturing) as [
-      number,
-      number,
-      number,
-      number,
-      number,
-      number,
-      number,
-      number,
-    ];
-  const ended: EndedExchange = {
-    startedAtMs,
-    endedAtMs,
-    process: { replicaId, generation, openedAtMark },
-    peerMark,
+  const field = (index: number): number => numbers[at + index] as number;
+  return {
+    startedAtMs: field(0),
+    endedAtMs: field(1),
+    process: { replicaId: field(2), generation: field(3), openedAtMark: field(4) },
+    peerMark: field(5),
+    ownMark: field(6),
+    ownMarkAtMs: field(7),
   };
-  return { ...ended, ownMark, ownMarkAtMs };
 }
 
 function fenceIn(numbers: readonly number[]): Fence | undefined {

@@ -37,21 +37,17 @@ const headerBytes = 1 + rulesBytes + 2;
 const allTrees = { from: Uint8Array.of(prefix), to: Uint8Array.of(prefix + 1) };
 
 export class TreeStore {
-  readonly #engine: StorageEngine;
-  readonly #crc32: Crc32;
-  readonly #commit: GroupCommit;
+  readonly #deps: TreeStoreDependencies;
 
   constructor(deps: TreeStoreDependencies) {
-    this.#engine = deps.engine;
-    this.#crc32 = deps.crc32;
-    this.#commit = deps.commit;
+    this.#deps = deps;
   }
 
   /** Everything that is stored. `rules`: 8 bytes. Trees that were stored under other rules are left out. Throws EngineError. */
   async *entries(rules: Uint8Array): AsyncIterable<StoredTrees> {
-    for await (const [key, value] of this.#engine.entries(allTrees)) {
+    for await (const [key, value] of this.#deps.engine.entries(allTrees)) {
       const partition = partitionId(((key[1] as number) << 8) | (key[2] as number));
-      const payload = openValue(this.#crc32, key, value);
+      const payload = openValue(this.#deps.crc32, key, value);
       yield { partition, trees: payload === undefined ? undefined : decodeTrees(payload, rules) };
     }
   }
@@ -62,18 +58,18 @@ export class TreeStore {
    */
   put(partition: PartitionId, trees: readonly PartitionTree[], rules: Uint8Array): Promise<void> {
     const key = engineKeyOf(partition);
-    const value = sealValue(this.#crc32, key, encodeTrees(trees, rules));
-    return this.#commit.write({ kind: 'put', key, value }, { sync: true });
+    const value = sealValue(this.#deps.crc32, key, encodeTrees(trees, rules));
+    return this.#deps.commit.write({ kind: 'put', key, value }, { sync: true });
   }
 
   /** Removes a stored copy, on stable storage. Rejects with EngineError. */
   remove(partition: PartitionId): Promise<void> {
-    return this.#commit.write({ kind: 'delete', key: engineKeyOf(partition) }, { sync: true });
+    return this.#deps.commit.write({ kind: 'delete', key: engineKeyOf(partition) }, { sync: true });
   }
 
   /** Brings everything that was queued before to stable storage. Rejects with EngineError. */
   flush(): Promise<void> {
-    return this.#commit.flush();
+    return this.#deps.commit.flush();
   }
 }
 

@@ -181,8 +181,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'Cassandra: hints that outlive gc_grace_seconds',
     patches: [
       {
-        file: 'src/node/wiring/wire-tombstones.ts',
-        was: '(receiverMark < tombstones.collected(place.partition).mark &&',
+        file: 'src/core/repair/hint.ts',
+        was: '(receiverMark < collectedMark &&',
         becomes: '(receiverMark < 0 &&',
       },
     ],
@@ -192,11 +192,11 @@ export const brokenRepair: readonly BrokenVersion[] = [
     bug: 'the peer ends a comparison without bringing to its disk what it took: a loss of power takes it back',
     repeats: 'etcd#14370: an answer that does not wait for the log',
     patches: [
-      { file: 'src/node/wiring/wire-anti-entropy.ts', was: 'await store.flush();', becomes: '' },
+      { file: 'src/repair/anti-entropy/exchange-calls.ts', was: 'await store.flush();', becomes: '' },
       {
         file: 'src/repair/anti-entropy/exchange-peer.ts',
-        was: 'value: { key: recordKey, record, origin, sync: true, receiverMark: 0 }',
-        becomes: 'value: { key: recordKey, record, origin, sync: false, receiverMark: 0 }',
+        was: 'sync: true, receiverMark: 0',
+        becomes: 'sync: false, receiverMark: 0',
       },
       {
         file: 'src/repair/anti-entropy/exchange-peer.ts',
@@ -212,9 +212,9 @@ export const brokenRepair: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/repair/hints/hint-replay.ts',
-        was: 'const replicas = this.#deps.replicasOf(hint.recordKey);',
+        was: 'const replicas = this.#receiversOf(hint.recordKey);',
         becomes:
-          'if (hint.counted && !hint.madeHere) continue;\n        const replicas = this.#deps.replicasOf(hint.recordKey);',
+          'if (hint.counted && !hint.madeHere) continue;\n        const replicas = this.#receiversOf(hint.recordKey);',
       },
     ],
   },

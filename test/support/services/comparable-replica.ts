@@ -10,7 +10,7 @@ import { RequestMemory } from '../../../src/core/causality/request-memory.ts';
 import { type NodeId, nodeId, partitionId, replicaId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import { Placement } from '../../../src/core/layout/placement.ts';
-import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
+import { bucketNameOf, recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
 import type { Env } from '../../../src/env/env.ts';
 import { nameOf } from '../../../src/env/key-name.ts';
@@ -26,8 +26,9 @@ import {
 } from '../../../src/peer-link/peer-calls.ts';
 import type { PeerCallHandler, PeerCallHandlers, PeerResponse } from '../../../src/peer-link/served-calls.ts';
 import { exchangeCalls } from '../../../src/repair/anti-entropy/exchange-calls.ts';
-import type { CollectionHistory, ExchangeLink } from '../../../src/repair/anti-entropy/exchange-peer.ts';
+import type { ExchangeLink } from '../../../src/repair/anti-entropy/exchange-peer.ts';
 import type { ExchangeRunDependencies } from '../../../src/repair/anti-entropy/exchange-run.ts';
+import type { History } from '../../../src/repair/anti-entropy/history-transfer.ts';
 import { ReplicaTrees } from '../../../src/repair/anti-entropy/replica-trees.ts';
 import { PlacedRecords, replicaCalls } from '../../../src/replica/placed-records.ts';
 import { RecordCache } from '../../../src/replica/record-cache.ts';
@@ -89,14 +90,15 @@ export class ComparableReplica {
   /** The number of its cluster map. It answers nobody who has another one. */
   mapNumber = 1;
   /** What it tells peers of collected deletions, and what it was told. */
-  history: CollectionHistory = { collected: [], fences: [] };
-  readonly toldHistories: CollectionHistory[] = [];
+  history: History = { collected: [], fences: [], promises: [] };
+  readonly toldHistories: History[] = [];
   /** How often all was made durable for a peer. */
   settled = 0;
   readonly #replica: Replica;
   readonly #handlers: ComparedCalls;
   readonly #isAged: (recordKey: Uint8Array, record: Uint8Array) => boolean;
   readonly #partitions: number;
+  readonly #buckets: ReadonlyMap<string, Bucket>;
 
   private constructor(id: string, options: ComparableOptions) {
     this.id = nodeId(id);
@@ -107,6 +109,7 @@ export class ComparableReplica {
     const commit = new GroupCommit({ engine, env });
     this.store = new RecordStore({ engine, crc32, env, commit });
     const buckets = new Map(options.buckets.map((bucket) => [bucket.name, bucket]));
+    this.#buckets = buckets;
     const layout = {
       version: 1,
       members: options.members.map((member) => ({ id: nodeId(member), zone: member, weight: 1 })),
@@ -199,15 +202,23 @@ export class ComparableReplica {
       hash64,
       partitions: options.partitions,
     });
-    const settle = async (): Promise<number> => {
-      await commit.flush();
-      this.settled++;
-      return this.settled;
+    const identity = {
+      highWaterMicros: 0,
+      storedMark: 0,
+      saveHighWater: async (): Promise<void> => {
+        identity.storedMark = ++this.settled;
+      },
     };
-    const told = () => ({ replica: own, newestEpoch: 1, keepsHints: false });
     this.#handlers = {
       ...replicaCalls(this.records),
-      ...exchangeCalls({ trees: this.trees, settle, historyFor: () => this.history, told }),
+      ...exchangeCalls({
+        trees: this.trees,
+        storeRebuild: { isCopying: false },
+        store: { identity, flush: () => commit.flush() },
+        history: { historyFor: () => this.history },
+        closing: { ownStore: { replica: own, newestEpoch: 1, keepsHints: false } },
+        logPlace: () => undefined,
+      }),
     };
   }
 
@@ -253,17 +264,28 @@ export class ComparableReplica {
 
   /** What a comparison on this node needs, with links to these others. */
   comparing(...others: readonly ComparableReplica[]): ExchangeRunDependencies {
+    const mapNumber = (): number => this.mapNumber;
     return {
       env: this.env,
       trees: this.trees,
       records: this.records,
-      linkOf: (peer) => this.#linkTo(others.find(({ id }) => id === peer)!),
-      isAged: this.#isAged,
-      mapNumber: () => this.mapNumber,
-      takeHistory: async (history) => {
-        this.toldHistories.push(history);
+      layout: {
+        get version() {
+          return mapNumber();
+        },
+        isMember: () => true,
+        bucketOf: (recordKey) => this.#buckets.get(bucketNameOf(recordKey)),
       },
-      repairLater: (recordKey) => this.leftToAll.push(Buffer.from(recordKey).toString()),
+      peers: { background: (peer) => this.#linkTo(others.find(({ id }) => id === peer)!) },
+      tombstones: { isAged: this.#isAged },
+      history: {
+        take: async (_ownerClass, { collected, fences, promises }) => {
+          this.toldHistories.push({ collected, fences, promises });
+        },
+      },
+      coordinator: {
+        repairLater: (_bucket, recordKey) => this.leftToAll.push(Buffer.from(recordKey).toString()),
+      },
     };
   }
 

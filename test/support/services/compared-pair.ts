@@ -1,5 +1,6 @@
 /** Two replicas that share all keys, and one comparison of them. */
 
+import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
 import {
   type ExchangeCounts,
@@ -28,12 +29,9 @@ export async function compare(
   const counts = noCounts();
   const all = {
     peer: to.id,
-    replication: 2,
-    scope: 'owned',
-    bucket: undefined,
-    dryRun: false,
+    ownerClass: stableOwnerClass(2),
     throttle: unthrottled,
-    isStopped: () => false,
+    signal: new AbortController().signal,
     ...request,
   } as const;
   return { outcome: await runExchange(from.comparing(to), all, counts), counts };

@@ -11,7 +11,8 @@ import {
 } from '../../../src/repair/hints/hint-replay.ts';
 import type { HintStore } from '../../../src/storage/stores/hint-store.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
-import { a, b, valuesOf } from './hinting-node.ts';
+import { type HintLayoutState, HintReports, hintLayout } from './hint-layout.ts';
+import { a, b, bucket, valuesOf } from './hinting-node.ts';
 
 /** A replica that takes what it is given, once it is up. */
 export class Target {
@@ -42,6 +43,7 @@ export class Target {
 
 export interface Replaying {
   readonly replay: HintReplay;
+  readonly layout: ReturnType<typeof hintLayout>;
   readonly replayed: string[];
   readonly refused: string[];
   readonly dropped: string[];
@@ -66,54 +68,51 @@ export function startReplay(
     readonly mapNumber?: () => number;
     readonly markOf?: () => number;
     readonly take?: () => Promise<void>;
-    readonly isSettled?: () => boolean;
-    readonly isLost?: (node: NodeId) => boolean;
+    readonly settled?: HintLayoutState['settled'];
+    readonly lost?: readonly NodeId[];
   } = {},
 ): Replaying {
   const { env = new FakeEnv(), wallMicros, markOf = () => 42, take, ...bounds } = options;
   const { timers, random, rarePath } = env;
   const clock = wallMicros === undefined ? env.clock : { ...env.clock, wallMicros };
   const replicas = 'homes' in options ? options.homes : [a, b];
-  const dropped: string[] = [];
-  const countedDropped: string[] = [];
   const granted: number[] = [];
-  const replayed: string[] = [];
   const rejected: string[] = [];
   const mapNumbers: number[] = [];
-  const errors: unknown[] = [];
+  const { log, metrics, dropped, warnings: countedDropped, replayed, errors } = new HintReports();
+  const layout = hintLayout({
+    ...options,
+    bucket,
+    members: Object.keys(targets),
+    ownersOf: () => replicas && { homes: replicas },
+  });
   let running = 0;
   const replay = new HintReplay(
     {
       hints,
       env: { clock, timers, random, rarePath },
-      isMember: (node) => node in targets,
-      isUp: (node) => targets[node]?.up ?? false,
-      isLost: (node) => options.isLost?.(node) ?? false,
-      replicasOf: () => replicas,
-      mapNumber: () => options.mapNumber?.() ?? 1,
-      markOf,
-      isSettled: () => options.isSettled?.() ?? false,
+      log,
+      metrics,
+      layout,
+      peers: { isUp: (node) => targets[node]?.up ?? false, storedMarkOf: markOf },
       throttle: {
         take: async (_keys, bytes) => {
           granted.push(bytes);
           await take?.();
         },
       },
-      deliver: async (node, { recordKey, record, receiverMark }, mapNumber) => {
-        running++;
-        mapNumbers.push(mapNumber);
-        (targets[node] as Target).marks.push(receiverMark);
-        try {
-          return await (targets[node] as Target).take(recordKey, record);
-        } finally {
+      clientOf: (node) => ({
+        merge: async (recordKey, record, { receiverMark }, _timeoutMs, done, mapNumber) => {
+          const target = targets[node] as Target;
+          running++;
+          mapNumbers.push(mapNumber);
+          target.marks.push(receiverMark);
+          const reason = await target.take(recordKey, record);
           running--;
-        }
-      },
-      onDropped: (node, why) => dropped.push(`${node} ${why}`),
-      onCountedDropped: (node, count) => countedDropped.push(`${node} ${count}`),
-      onReplayed: (node, count) => replayed.push(`${node} ${count}`),
-      onRejected: (recordKey) => rejected.push(Buffer.from(recordKey).toString()),
-      onError: (error) => errors.push(error),
+          done(reason === 'confirmed' ? { kind: 'merged', synced: true } : { kind: 'failed', reason });
+        },
+      }),
+      coordinator: { repairLater: (_bucket, recordKey) => rejected.push(Buffer.from(recordKey).toString()) },
     },
     {
       intervalMs: 500,
@@ -128,6 +127,7 @@ export function startReplay(
   replay.start();
   return {
     replay,
+    layout,
     replayed,
     refused: rejected,
     dropped,
@@ -136,7 +136,11 @@ export function startReplay(
     mapNumbers,
     errors,
     async look(ms = 500) {
-      env.advance(ms);
+      // A periodic task is skipped until its previous run has resolved, so the clock advances one interval at a time.
+      for (let leftMs = ms; leftMs > 0; leftMs -= 500) {
+        env.advance(Math.min(leftMs, 500));
+        for (let turn = 0; turn < 10; turn++) await Promise.resolve();
+      }
       for (let quiet = 0; quiet < 20; quiet = running === 0 ? quiet + 1 : 0) {
         await new Promise((resolve) => setImmediate(resolve));
       }

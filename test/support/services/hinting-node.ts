@@ -13,6 +13,7 @@ import { HintedWriter } from '../../../src/repair/hints/hinted-write.ts';
 import { type HintStore, openHintStore } from '../../../src/storage/stores/hint-store.ts';
 import { type IdentityStore, openIdentityStore } from '../../../src/storage/stores/identity-store.ts';
 import { ControlledEngine } from '../fakes/controlled-engine.ts';
+import { hintLayout } from './hint-layout.ts';
 
 /** Two replicas that the node keeps hints for. */
 export const a: NodeId = nodeId('a');
@@ -70,9 +71,9 @@ export async function openStore(
       hints,
       identity,
       clock: new HybridClock(wallMicros, 0),
-      wallMicros,
-      markOf: () => 7,
-      isLeaving: () => store.isLeaving,
+      env,
+      peers: { storedMarkOf: () => 7 },
+      layout: hintLayout({ isLeaving: () => store.isLeaving }),
     },
     { recordBytesMax: 64 * 1024, membersMax: 1_000 },
   );

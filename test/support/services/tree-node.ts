@@ -5,6 +5,7 @@ import type { VersionedRecord } from '../../../src/core/causality/record.ts';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { type NodeId, nodeId, type PartitionId, replicaId } from '../../../src/core/identity.ts';
 import type { Layout } from '../../../src/core/layout/layout.ts';
+import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { Placement } from '../../../src/core/layout/placement.ts';
 import { recordKeyOf, splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf } from '../../../src/core/layout/token.ts';
@@ -186,8 +187,8 @@ export class TreeNode {
     const all = new Map<string, string>();
     for (const replication of this.trees.replications) {
       for (const peer of peers) {
-        const shared = this.trees.sharedPartitions(peer, replication, 'held');
-        const bytes = this.trees.hashes(peer, replication, 'held', 3, shared);
+        const shared = this.trees.sharedPartitions(peer, stableOwnerClass(replication), 'held');
+        const bytes = this.trees.hashes(peer, stableOwnerClass(replication), 'held', 3, shared);
         if (bytes === undefined) throw new Error('the trees are not ready');
         shared.forEach((partition, at) => {
           const size = leavesPerPartition * 8;

@@ -1,0 +1,61 @@
+import { expect, test } from 'vitest';
+import { type ChangeStep, type ClusterMap, partitionOwners } from '../cluster-map/cluster-map.ts';
+import { type NodeId, nodeId } from '../identity.ts';
+import { blocksChange, hintReceivers, isHintOutdated, isLeaving, lostTargets } from './hint.ts';
+
+const [a, b, c, d] = ['a', 'b', 'c', 'd'].map(nodeId) as [NodeId, NodeId, NodeId, NodeId];
+
+/** A map whose current members are `a` and `b`. Its change declares `b` lost. */
+function mapAt(step: ChangeStep | undefined): ClusterMap {
+  return {
+    present: { members: [{ id: a }, { id: b }] },
+    change: step && { step, without: [b] },
+  } as unknown as ClusterMap;
+}
+
+test('a node is leaving only if it is not a current member during cleanup', () => {
+  expect(isLeaving(mapAt('tidy'), c)).toBe(true);
+  expect(isLeaving(mapAt('tidy'), a)).toBe(false);
+  for (const step of ['copy', 'both', undefined] as const) expect(isLeaving(mapAt(step), c)).toBe(false);
+});
+
+test('during cleanup, only a leaving node redirects the hints for a lost member', () => {
+  expect(lostTargets(mapAt('copy'), a)).toEqual([b]);
+  expect(lostTargets(mapAt('both'), a)).toEqual([b]);
+  expect(lostTargets(mapAt('tidy'), a)).toEqual([]);
+  expect(lostTargets(mapAt('tidy'), c)).toEqual([b]);
+  expect(lostTargets(mapAt(undefined), a)).toEqual([]);
+});
+
+test('hints for a lost member go to the surviving and future replicas, or wait if there are none', () => {
+  const owners = partitionOwners([a, b], 'copy', [a, d]);
+  expect(hintReceivers(owners, [])).toEqual([a, b]);
+  expect(hintReceivers(owners, [b])).toEqual([a, d]);
+  expect(hintReceivers(owners, [a, b, d])).toEqual([a, b]);
+});
+
+test('a change waits for hints of keys that move, and for all hints of a leaving node', () => {
+  for (const step of ['copy', 'both'] as const) {
+    expect(blocksChange(mapAt(step), a, partitionOwners([a, b], step, [a, d]))).toBe(true);
+    expect(blocksChange(mapAt(step), a, partitionOwners([a, b], step, [a, b]))).toBe(false);
+  }
+  const owners = partitionOwners([a, b], 'tidy', [a, b]);
+  expect(blocksChange(mapAt('tidy'), a, owners)).toBe(false);
+  expect(blocksChange(mapAt('tidy'), c, owners)).toBe(true);
+});
+
+test.each([
+  // receiverMark, collectedMark, bornMark, outlives, expected
+  [20, 20, 10, false, false],
+  [19, 20, 10, false, true],
+  [19, 20, 10, true, false],
+  [10, 0, 10, false, false],
+  [9, 0, 10, true, true],
+  [0, 0, 10, false, false],
+  [0, 20, 10, false, true],
+])(
+  'a hint with mark %i, collected at %i, store created at %i, newer than the tombstones: %s',
+  (receiverMark, collectedMark, bornMark, outlives, expected) => {
+    expect(isHintOutdated({ receiverMark, collectedMark, bornMark }, () => outlives)).toBe(expected);
+  },
+);

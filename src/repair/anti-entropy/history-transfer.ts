@@ -1,0 +1,88 @@
+/**
+ * What a replica tells a future replica at the end of an exchange, in addition to its records:
+ *
+ * - The tombstones that it has collected. Only a node that knows about them can reject a late hint that would bring back a deleted
+ *   value (see `TombstonePolicy.outlives`), or a store that was rolled back to before the deletion (see core/repair/store-fence.ts).
+ * - Its Paxos promises to the leaders of linearizable keys.
+ */
+
+import { MalformedError } from '../../core/binary.ts';
+import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
+import { isHandingOver, needsPromises } from '../../core/repair/exchange.ts';
+import type { ComparisonEnded, ToldPromise } from '../../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { DataStore } from '../../storage/data-store.ts';
+import type { PromiseStore } from '../../storage/stores/promise-store.ts';
+import type { ExchangeLog } from './exchange-log.ts';
+
+export interface HistoryTransferDependencies {
+  readonly layout: Pick<ClusterLayout, 'map' | 'partitions' | 'placementFor'>;
+  readonly store: Pick<DataStore, 'tombstones' | 'promises' | 'identity'>;
+  readonly exchanges: Pick<ExchangeLog, 'fences' | 'takeFences'>;
+  /** This node's Paxos acceptor. `learn` adopts the promise of another acceptor. */
+  readonly acceptor: { readonly learn: PromiseStore['put'] };
+}
+
+export type History = Pick<ComparisonEnded, 'collected' | 'fences' | 'promises'>;
+
+export class HistoryTransfer {
+  readonly #deps: HistoryTransferDependencies;
+
+  constructor(dependencies: HistoryTransferDependencies) {
+    this.#deps = dependencies;
+  }
+
+  /** Returns what `node` must know about the partitions that it's gaining. `shared` lists those that both nodes hold. */
+  historyFor(node: NodeId, ownerClass: OwnerClass, shared: readonly PartitionId[]): History {
+    const { layout, store, exchanges } = this.#deps;
+    const promises = needsPromises(layout.map, node) ? this.#promises(ownerClass, shared) : [];
+    const gained = isHandingOver(layout.map)
+      ? shared.filter((partition) => !layout.placementFor(ownerClass).isReplica(partition, node))
+      : [];
+    if (gained.length === 0) return { collected: [], fences: [], promises };
+    const collected = gained
+      .map((partition) => ({ partition, diedAt: store.tombstones.collected(partition).diedMicros }))
+      .filter(({ diedAt }) => diedAt > 0);
+    const fences = exchanges.fences().map(({ node, mark, process }) => ({ nodeId: node, mark, ...process }));
+    return { collected, fences, promises };
+  }
+
+  /** Durably starts to reject the stores, hints and ballots that the peer rejects. Rejects with EngineError or MalformedError. */
+  async take(ownerClass: OwnerClass, { collected, fences, promises }: History): Promise<void> {
+    const { layout, store, exchanges, acceptor } = this.#deps;
+    const { tombstones, identity } = store;
+    // A store without a mark has never been heard of, so every hint is from before it.
+    const mark = Math.max(1, identity.storedMark);
+    await Promise.all([
+      exchanges.takeFences(
+        fences.map(({ nodeId: id, mark, ...process }) => ({ node: nodeId(id), process, mark })),
+      ),
+      ...collected
+        .map(({ partition, diedAt }) => ({ partition: partition as PartitionId, diedMicros: diedAt }))
+        // Known tombstones keep their earlier mark, because later hints contain only writes that came after the deletion.
+        .filter(({ partition, diedMicros }) => diedMicros > tombstones.collected(partition).diedMicros)
+        .map(({ partition, diedMicros }) => tombstones.raiseCollected(partition, { mark, diedMicros })),
+    ]);
+    for (const { partition, round, floor, leaderStore, leaderProcess } of promises) {
+      if (partition >= layout.partitions) throw new MalformedError(`a promise for partition ${partition}`);
+      const leader = leaderStore === 0 ? undefined : { store: leaderStore, process: leaderProcess };
+      const place = { replication: ownerClass, partition: partition as PartitionId };
+      await acceptor.learn(place, { round, floor, leader });
+    }
+  }
+
+  #promises(ownerClass: OwnerClass, partitions: readonly PartitionId[]): ToldPromise[] {
+    return partitions.flatMap((partition) => {
+      const { round, leader, floor } = this.#deps.store.promises.get({ replication: ownerClass, partition });
+      if (round === 0 && floor === 0) return [];
+      return {
+        partition,
+        round,
+        floor,
+        leaderStore: leader?.store ?? 0,
+        leaderProcess: leader?.process ?? 0,
+      };
+    });
+  }
+}

@@ -1,0 +1,31 @@
+/** The local records from which a divergence measurement draws its keys. */
+
+import type { PartitionId } from '../../core/identity.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { RecordStore, StoredRead } from '../../storage/stores/record-store.ts';
+import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
+
+/** Implements `SampledStore` of api/admin/divergence.ts. */
+export function sampledRecords(
+  layout: Pick<ClusterLayout, 'self' | 'buckets' | 'bucketOf' | 'placementFor'>,
+  records: Pick<RecordStore, 'entries'>,
+  tombstones: Pick<TombstonePolicy, 'isAged'>,
+): Pick<RecordStore, 'entries'> & {
+  partitions(bucket: Bucket | undefined): readonly PartitionId[];
+  bucketOf(recordKey: Uint8Array, read: StoredRead): Bucket | undefined;
+} {
+  const owned = ({ replication }: Bucket): readonly PartitionId[] =>
+    layout.placementFor(stableOwnerClass(replication)).ownedPartitions(layout.self.id);
+  return {
+    partitions: (bucket) =>
+      bucket === undefined ? [...new Set([...layout.buckets.values()].flatMap(owned))] : owned(bucket),
+    entries: (partition) => records.entries(partition),
+    bucketOf: (recordKey, read) => {
+      if (read.kind === 'absent') return undefined;
+      if (read.kind === 'found' && tombstones.isAged(recordKey, read.record)) return undefined;
+      return layout.bucketOf(recordKey);
+    },
+  };
+}
