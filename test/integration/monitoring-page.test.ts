@@ -31,12 +31,13 @@ function declarationsIn(file: string, source: string): Declaration[] {
 }
 
 /** These produce alarms that reach the status through a parameter or a field, so no call leads to them. */
-const indirectSources = new Set(['unreadyReason', '#rejectionOf']);
+const isIndirectSource = ({ file, name }: Declaration): boolean =>
+  name === 'unreadyReason' || (name === '#rejectionOf' && file.startsWith('tls/'));
 
 /** Returns the declarations that have "alarm" in their name, and the ones that they get text from. */
 function alarmSources(declarations: readonly Declaration[]): Set<Declaration> {
   const sources = new Set(
-    declarations.filter(({ name }) => /alarm/i.test(name) || indirectSources.has(name)),
+    declarations.filter((declaration) => /alarm/i.test(declaration.name) || isIndirectSource(declaration)),
   );
   const texts = declarations.filter(({ code }) =>
     /^const |^[^;]*?\): (?:readonly |Promise<)?string\b/.test(code),
@@ -45,7 +46,9 @@ function alarmSources(declarations: readonly Declaration[]): Set<Declaration> {
     for (const other of texts) {
       const isVisible = other.file === source.file || other.code.startsWith('export ');
       const use = other.code.startsWith('const ') ? other.name : `${other.name}(`;
-      if (isVisible && source.code.includes(use)) sources.add(other);
+      // A private method may have the same name as an exported function.
+      const code = source.code.replaceAll(`#${use}`, '');
+      if (isVisible && code.includes(use)) sources.add(other);
     }
   }
   return sources;
