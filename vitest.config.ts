@@ -14,20 +14,13 @@ process.env['NODE_COMPILE_CACHE'] ??= join(import.meta.dirname, 'node_modules/.c
 
 const minuteMs = 60_000;
 
-/** Many small files. They share processes, because most of their time would go into loading the same modules again. */
-function small(name: string, include: string): TestProjectConfiguration {
-  return { extends: true, test: { name, include: [include], isolate: false } };
-}
-
-/** Each file in a process of its own. */
-function large(name: string, include: string): TestProjectConfiguration {
+function project(name: string, include: string): TestProjectConfiguration {
   return { extends: true, test: { name, include: [include] } };
 }
 
-/** What starts nodes: after all the rest, because it is the first to notice a busy machine. */
+/** A project whose tests start `kindred` processes. */
 function withNodes(name: string, include: string): TestProjectConfiguration {
-  const globalSetup = 'test/support/compile-once.ts';
-  return { extends: true, test: { name, include: [include], globalSetup, sequence: { groupOrder: 1 } } };
+  return { extends: true, test: { name, include: [include], globalSetup: 'test/support/compile-once.ts' } };
 }
 
 const config: ViteUserConfig = {
@@ -41,8 +34,12 @@ const config: ViteUserConfig = {
     ],
     // Processes, because native stores and gRPC servers are not shared between worker threads.
     pool: 'forks',
-    // By itself vitest leaves one core free, and so half of a machine with two.
-    maxWorkers: '100%',
+    // Many tests spend most of their time waiting for timers, so it takes more workers than cores to keep the cores busy.
+    maxWorkers: availableParallelism() + 2,
+    // The files of a project share workers, so that each worker loads and optimizes the code only once.
+    isolate: false,
+    // Node.js runs the sources directly, as it does in production. This is faster than Vite's module runner, but rules out `vi.mock`.
+    experimental: { viteModuleRunner: false, nodeLoader: false },
     // Of the tests of one file that say so: they wait for processes of their own.
     maxConcurrency: availableParallelism(),
     // Only what hangs ends here. A busy machine may take ten times as long as a quiet one.
@@ -56,17 +53,17 @@ const config: ViteUserConfig = {
     reporters: ['default'],
     coverage: { provider: 'v8', include: ['src/**/*.ts'], exclude: ['src/gen/**', 'src/**/*.test.ts'] },
     projects: [
-      small('unit', '{src,tools,bench,test/survival}/**/*.test.ts'),
+      project('unit', '{src,tools,bench,test/survival}/**/*.test.ts'),
       // Laws of the core, against random histories.
-      small('property', 'test/property/**/*.test.ts'),
+      project('property', 'test/property/**/*.test.ts'),
       // Random models, in the size that fits the tests. `npm run model` plays them in the large.
-      large('model', 'test/model/**/*.test.ts'),
+      project('model', 'test/model/**/*.test.ts'),
       // The simulator with its checkers and clients. `npm run simulate` is the large campaign.
-      large('simulation', 'test/{checkers,workload,simulation,membership}/**/*.test.ts'),
+      project('simulation', 'test/{checkers,workload,simulation,membership}/**/*.test.ts'),
       // One suite per interface to the world, passed by every implementation.
-      large('acceptance', 'test/acceptance/**/*.test.ts'),
+      project('acceptance', 'test/acceptance/**/*.test.ts'),
       // The fences must fail on a planted violation.
-      large('fences', 'test/fences/**/*.test.ts'),
+      project('fences', 'test/fences/**/*.test.ts'),
       // What operators take from `deploy/`, as far as a machine without containers can try it.
       withNodes('deploy', 'test/deploy/**/*.test.ts'),
       // Real processes, real disks, real sockets.
