@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { root } from '../../tools/command.ts';
 import { freePorts } from '../../tools/free-ports.ts';
+import { program } from '../support/clusters/program.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 import { configurationOf, imageSettings, parseDeployed, readDeployed } from './tools.ts';
 
@@ -55,7 +56,7 @@ test('the three nodes find each other, and the health check tells a node that an
   );
   const nodes = Object.entries(services).map(
     ([id, { command, environment }]) =>
-      new Conversation(process.execPath, ['src/main.ts', ...command], {
+      new Conversation(process.execPath, [program, ...command], {
         ...image.environment,
         ...environment,
         // What differs between containers and one machine.

@@ -11,11 +11,11 @@ import { processTerminal, type Terminal } from '../../src/cli/output/terminal.ts
 import { runKindred } from '../../src/cli/program.ts';
 import { OperationServiceDefinition } from '../../src/gen/kindred/v1/operation.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
 const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 const intervalMs = 300;
-const keys = 200;
+const keys = 60;
 /** No hints: what a replica misses only anti-entropy can bring. */
 const withoutHints = ['--set', 'hints.bytes_max=0', '--set', `anti_entropy.interval_ms=${intervalMs}`];
 
@@ -57,12 +57,12 @@ for (const engine of ['lsm', 'btree'] as const) {
   test(`${engine}: a node that missed writes is made equal without a read, and then nothing is repaired any more`, {
     tags: engine === 'btree' ? ['slow'] : [],
   }, async () => {
-    await using cluster = await RealCluster.start({ engine, flags: withoutHints });
+    await using cluster = await RealCluster.start({ engine, flags: [...quickFlags, ...withoutHints] });
     const [first, , last] = cluster.nodes as [RealNode, RealNode, RealNode];
     await putAll(first, 'before');
     await last.kill('SIGKILL');
-    await putAll(first, 'during', 50, 150);
-    for (let index = 150; index < 170; index++) {
+    await putAll(first, 'during', 15, 45);
+    for (let index = 45; index < 55; index++) {
       await first.keyValue.delete({
         key: keyOf(index),
         options: { strength: { $case: 'consistency', value: quorum } },

@@ -13,6 +13,8 @@ import type { EngineKind } from '../../src/storage/engine.ts';
 import { openEngine } from '../../src/storage/engines/open-engine.ts';
 import { RecordStore } from '../../src/storage/stores/record-store.ts';
 import { freePorts } from '../../tools/free-ports.ts';
+import { program } from '../support/clusters/program.ts';
+import { quickFlags } from '../support/clusters/real-cluster.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'kindred-layout-'));
@@ -69,9 +71,10 @@ test('a node without data takes another layout together with the nodes of the fo
     );
     const settings = ['--set', `members=[${members.join(', ')}]`, '--replication', '2', '--node', id];
     const args = [
-      'src/main.ts',
+      program,
       'server',
       ...settings,
+      ...quickFlags,
       '--data',
       join(directory, id),
       '--log-format',

@@ -6,12 +6,11 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
-import { fileURLToPath } from 'node:url';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { runKindred } from '../../src/cli/program.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
+import { program } from '../support/clusters/program.ts';
 
-const MAIN = fileURLToPath(new URL('../../src/main.ts', import.meta.url));
 const folder = mkdtempSync(join(tmpdir(), 'kindred-cli-test-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
@@ -23,7 +22,7 @@ class Kindred {
   private readonly waiting = new Set<() => void>();
 
   constructor(args: readonly string[], options: { detached?: boolean } = {}) {
-    this.process = spawn(process.execPath, [MAIN, ...args], {
+    this.process = spawn(process.execPath, [program, ...args], {
       stdio: ['pipe', 'pipe', 'pipe'],
       detached: options.detached ?? false,
     });

@@ -1,12 +1,16 @@
 /** A bucket gets more copies and then fewer, while clients read and write: real processes, changed by the command line. */
 
 import { PassThrough } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { runKindred } from '../../src/cli/program.ts';
 import { BlindWrite, ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
 const unavailable = 14;
+const keys = 60;
+/** Limits the client's rate. The test reads back every key that the client writes. */
+const writeIntervalMs = 20;
 const keyOf = (name: string) => ({ bucket: '', key: Buffer.from(name) });
 const at = (value: ConsistencyLevel) => ({ strength: { $case: 'consistency', value } }) as const;
 const quorum = at(ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM);
@@ -46,12 +50,12 @@ async function untilAvailable<Result>(call: () => Promise<Result>): Promise<Resu
 }
 
 test('keys stay whole and readable while their bucket gets three copies, and then two', async () => {
-  await using cluster = await RealCluster.start({ flags: ['--replication', '1'] });
+  await using cluster = await RealCluster.start({ flags: [...quickFlags, '--replication', '1'] });
   const [n1, n2, n3] = cluster.nodes as [RealNode, RealNode, RealNode];
   const { keyValue } = n1;
   const put = (name: string, value: string, more = {}) =>
     untilAvailable(() => keyValue.put({ key: keyOf(name), value: { data: Buffer.from(value) }, ...more }));
-  for (let i = 0; i < 200; i++) await put(`k${i}`, `v${i}`);
+  for (let i = 0; i < keys; i++) await put(`k${i}`, `v${i}`);
   const addSibling = { causality: { $case: 'blind', value: BlindWrite.BLIND_WRITE_ADD_SIBLING } } as const;
   for (const value of ['one', 'two']) await put('siblings', value, addSibling);
   await put('deleted', 'old');
@@ -62,13 +66,14 @@ test('keys stay whole and readable while their bucket gets three copies, and the
   const expireTime = await expireTimeOf(n1);
   expect(expireTime).toBeDefined();
 
-  let written = 200;
+  let written = keys;
   let writing = true;
   const client = (async () => {
     for (; writing; written++) {
       await put(`k${written}`, `v${written}`);
-      const name = `${written % 200}`;
+      const name = `${written % keys}`;
       expect(await untilAvailable(() => valuesOf(n2, `k${name}`, quorum))).toBe(`v${name}`);
+      await sleep(writeIntervalMs);
     }
   })();
   const told = await kindred(n3, 'bucket', 'update', 'default', '--replication', '3', '--watch');

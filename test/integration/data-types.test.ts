@@ -1,5 +1,6 @@
 /** Values that merge by themselves, on three whole nodes. */
 
+import { Metadata } from 'nice-grpc';
 import { afterEach, expect, test } from 'vitest';
 import type { Change } from '../../src/gen/kindred/v1/kv.ts';
 import { type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
@@ -66,8 +67,14 @@ test('with a member away, the first update says why it cannot be done yet', asyn
     const { topology } = (await nodes[0]?.clients.topology.getTopology({})) ?? {};
     return topology?.nodes.some(({ state }) => state !== 2) ?? false;
   });
+  // The node waits for the missing member until the deadline.
+  const metadata = Metadata({ 'grpc-timeout': '1S' });
   const failure = await failureOf(
-    (call) => nodes[0]?.clients.keyValue.update({ key, changes: [count('1')] }, call) as Promise<unknown>,
+    (call) =>
+      nodes[0]?.clients.keyValue.update(
+        { key, changes: [count('1')] },
+        { ...call, metadata },
+      ) as Promise<unknown>,
   );
   expect(failure).toMatchObject({ code: 9, detail: { writeOutcome: 1 } });
   expect(failure.details).toContain('n3 is not up');

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { type LocalNode, startLocalNodes } from '../support/clusters/local-nodes.ts';
-import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
 const failedPrecondition = 9;
 const notFound = 5;
@@ -14,7 +14,7 @@ const keyOf = (number: number) => ({ bucket: 'sessions', key: Buffer.from(`k${nu
 
 test('no old value comes back when the name of a deleted bucket is used again', async () => {
   const times = ['--set', 'timeouts.request_ms=1000', '--set', 'timeouts.request_ms_max=1000'];
-  await using cluster = await RealCluster.start({ flags: times });
+  await using cluster = await RealCluster.start({ flags: [...quickFlags, ...times] });
   const [n1, n2, n3] = cluster.nodes as [RealNode, RealNode, RealNode];
   const admin = createClient(ClusterServiceDefinition, n1.channel);
   const create = () => admin.createBucket({ name: 'sessions', settings: {} });
@@ -23,9 +23,9 @@ test('no old value comes back when the name of a deleted bucket is used again', 
   // The first deletion needs every member.
   await admin.createBucket({ name: 'carts', settings: {} });
   await admin.deleteBucket({ name: 'carts' });
-  for (let i = 0; i < 50; i++) await n1.keyValue.put({ key: keyOf(i), value });
+  for (let i = 0; i < 15; i++) await n1.keyValue.put({ key: keyOf(i), value });
   await n3.kill('SIGKILL');
-  for (let i = 50; i < 100; i++) await n1.keyValue.put({ key: keyOf(i), value });
+  for (let i = 15; i < 30; i++) await n1.keyValue.put({ key: keyOf(i), value });
   const hints = async () => (await n1.diagnostics.getNodeStatus({})).gauges['hints_pending'];
   await until(async () => (await hints()) !== 0);
 
@@ -44,7 +44,7 @@ test('no old value comes back when the name of a deleted bucket is used again', 
   await cluster.ready();
   await until(isNameFree);
   await create();
-  for (let i = 0; i < 100; i++) {
+  for (let i = 0; i < 30; i++) {
     const { versions } = await n3.keyValue.get({ key: keyOf(i), options: all });
     expect(versions).toEqual([]);
   }

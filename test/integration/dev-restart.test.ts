@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
+import { program } from '../support/clusters/program.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 
 /** Returns a function that starts `kindred dev`, always on the same folder and ports. */
@@ -14,7 +15,7 @@ async function devFolder(nodes: number): Promise<(...flags: string[]) => Promise
   const portBase = String(await freePortBase(nodes + 2));
   const args = ['dev', '--commands', '--nodes', String(nodes), '--data', folder, '--port-base', portBase];
   return async (...flags) => {
-    const dev = new Conversation(process.execPath, ['src/main.ts', ...args, ...flags], { NO_COLOR: '1' });
+    const dev = new Conversation(process.execPath, [program, ...args, ...flags], { NO_COLOR: '1' });
     onTestFinished(() => dev.end('SIGTERM'));
     await dev.until((line) => line.startsWith('Here:'), 0);
     return dev;

@@ -255,7 +255,10 @@ test('replicas that are silent, fail, or are gone', async () => {
   });
   expect(read.detail).toMatchObject({ required: 2, alive: 1 });
   const grouped = { group: Buffer.from('g'), groupKey: Buffer.from('k') };
-  const early = await fails((options) => keyValue.put({ key: grouped, value }, options), {
+  // The node waits for the other members until the deadline.
+  const putGrouped = (options: Options) =>
+    keyValue.put({ key: grouped, value }, { ...options, ...within(1_000) });
+  const early = await fails(putGrouped, {
     code: 'FAILED_PRECONDITION',
     reason: 'NOT_READY',
     outcome: 'NOT_APPLIED',

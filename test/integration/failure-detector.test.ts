@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { NodeState, TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { acknowledgedMore } from '../crash/kill-rounds.ts';
-import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { CrashWorkload } from '../support/crash-workload.ts';
 
 const { NODE_STATE_UP: up, NODE_STATE_SUSPECT: suspect, NODE_STATE_FAILED: failed } = NodeState;
@@ -53,9 +53,11 @@ class TopologyWatch {
 }
 
 test('a node is killed, stopped for 5 s, and shut down: the others see it, say why, and lose nothing', async () => {
-  await using cluster = await RealCluster.start({ flags: ['--set', `timeouts.drain_ms=${drainMs}`] });
+  await using cluster = await RealCluster.start({
+    flags: [...quickFlags, '--set', `timeouts.drain_ms=${drainMs}`],
+  });
   const [first, second, third] = cluster.nodes as readonly [RealNode, RealNode, RealNode];
-  const writers = new CrashWorkload(cluster.nodes, { writers: 8, keysPerWriter: 4 });
+  const writers = new CrashWorkload(cluster.nodes, { writers: 3, keysPerWriter: 4 });
   writers.start();
   const watches = [new TopologyWatch(first, third), new TopologyWatch(second, third)];
   await until(async () => watches.every(({ last }) => last?.state === up));

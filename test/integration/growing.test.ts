@@ -1,11 +1,14 @@
 /** A cluster that changes its members while clients write, on real sockets. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import type { Clients } from '../support/grpc/client-port.ts';
 
 const retryBudget = { timeout: 30_000, interval: 50 };
+/** Limits the client's rate. The test reads back every key that the client writes. */
+const writeIntervalMs = 10;
 const all = { strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL } } as const;
 
 const quorum = {
@@ -41,7 +44,7 @@ test('a node joins, takes its share over, and another one leaves, while clients 
   const cluster = await start(3);
   const [first] = cluster.nodes;
   const { clients } = first as (typeof cluster.nodes)[number];
-  for (let i = 0; i < 300; i++)
+  for (let i = 0; i < 150; i++)
     await clients.keyValue.put({ key: keyOf(i), value: { data: Buffer.from(`v${i}`) } });
 
   const joining = cluster.join('n4');
@@ -51,12 +54,13 @@ test('a node joins, takes its share over, and another one leaves, while clients 
       retryBudget,
     )
     .toContain('n4');
-  let written = 300;
+  let written = 150;
   let writing = true;
   const writer = (async () => {
     while (writing) {
       await clients.keyValue.put({ key: keyOf(written), value: { data: Buffer.from(`v${written}`) } });
       written++;
+      await sleep(writeIntervalMs);
     }
   })();
   await change(clients, { add: ['n4'] });

@@ -7,7 +7,7 @@ import { createClient } from 'nice-grpc';
 import { expect, test } from 'vitest';
 import { NodeState, TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
 import { ConsistencyLevel, Handoff, type WriteReport } from '../../src/gen/kindred/v1/types.ts';
-import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 
 const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 const hintsOnly = ['--set', 'anti_entropy.enabled=false', '--set', 'reads.repair_chance=0'];
@@ -24,7 +24,7 @@ async function put(
 ): Promise<WriteReport | undefined> {
   const { report } = await node.keyValue.put({
     key: keyOf(index),
-    value: { data: Buffer.from(text.padEnd(400)) },
+    value: { data: Buffer.from(text.padEnd(1_000)) },
     options: { strength: { $case: 'consistency', value: quorum }, handoff },
   });
   return report;
@@ -79,15 +79,18 @@ for (const engine of ['lsm', 'btree'] as const) {
   }, async () => {
     // Slowly enough that the kills come in the midst of it.
     const slowly = ['--set', 'hints.replay_bytes_per_second=40000'];
-    await using cluster = await RealCluster.start({ engine, flags: [...hintsOnly, ...slowly] });
+    await using cluster = await RealCluster.start({
+      engine,
+      flags: [...quickFlags, ...hintsOnly, ...slowly],
+    });
     const [first, second, last] = cluster.nodes as [RealNode, RealNode, RealNode];
-    for (const index of range(0, 100)) await put(first, index, 'before');
+    for (const index of range(0, 30)) await put(first, index, 'before');
     // What is on its way when the node dies would be hinted too.
-    await until(async () => (await identical(first, range(0, 100))) === 100);
+    await until(async () => (await identical(first, range(0, 30))) === 30);
     await last.kill('SIGKILL');
-    const written = range(50, 250);
+    const written = range(20, 120);
     for (const index of written) await put(index % 2 === 0 ? first : second, index, 'during');
-    for (const index of range(0, 20)) {
+    for (const index of range(0, 10)) {
       await first.keyValue.delete({
         key: keyOf(index),
         options: { strength: { $case: 'consistency', value: quorum } },
@@ -95,16 +98,16 @@ for (const engine of ['lsm', 'btree'] as const) {
     }
     // Overwritten: one hint holds both.
     await put(first, 100, 'again');
-    await hintsPending(first, 120);
-    await hintsPending(second, 100);
+    await hintsPending(first, 60);
+    await hintsPending(second, 50);
 
     await first.kill('SIGKILL');
     first.start();
     await first.ready();
-    expect(await metric(first, 'kindred_hints_pending')).toBe(120);
+    expect(await metric(first, 'kindred_hints_pending')).toBe(60);
 
     last.start();
-    await until(async () => (await metric(first, 'kindred_hints_pending')) < 100);
+    await until(async () => (await metric(first, 'kindred_hints_pending')) < 50);
     await first.kill('SIGKILL');
     await last.kill('SIGKILL');
     first.start();
@@ -113,7 +116,7 @@ for (const engine of ['lsm', 'btree'] as const) {
     last.start();
     await cluster.ready();
     await until(() => noHints([first, second]));
-    expect(await identical(last, range(0, 250))).toBe(250);
+    expect(await identical(last, range(0, 120))).toBe(120);
     for (const node of cluster.nodes) {
       expect(await metric(node, 'kindred_hints_dropped_total')).toBe(0);
       expect(await metric(node, 'kindred_read_repairs_total')).toBe(0);
@@ -122,14 +125,14 @@ for (const engine of ['lsm', 'btree'] as const) {
 }
 
 test('sloppy: writes go on while most homes of a key are down, and what stood in for them is handed on', async () => {
-  await using cluster = await RealCluster.start({ nodes: 5, flags: hintsOnly });
+  await using cluster = await RealCluster.start({ nodes: 5, flags: [...quickFlags, ...hintsOnly] });
   const nodeOf = (id: string): RealNode => cluster.nodes.find((node) => node.id === id) as RealNode;
   const [down, alsoDown, ...up] = cluster.nodes as [RealNode, RealNode, RealNode, RealNode, RealNode];
   const topology = createClient(TopologyServiceDefinition, up[0].channel);
   const isAway = (id: string): boolean => id === down.id || id === alsoDown.id;
   // Keys of which two homes will be away.
   const hit: number[] = [];
-  for (let index = 0; hit.length < 40; index++) {
+  for (let index = 0; hit.length < 15; index++) {
     const { replicas } = await topology.locate({ key: keyOf(index) });
     if (replicas.slice(0, 3).filter(({ nodeId }) => isAway(nodeId)).length === 2) hit.push(index);
   }

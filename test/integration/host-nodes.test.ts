@@ -4,12 +4,11 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { afterAll, afterEach, expect, test } from 'vitest';
 import { freePorts } from '../../tools/free-ports.ts';
+import { program } from '../support/clusters/program.ts';
 import { clientsOf } from '../support/grpc/client-port.ts';
 
-const main = fileURLToPath(new URL('../../src/main.ts', import.meta.url));
 const folder = mkdtempSync(join(tmpdir(), 'kindred-host-'));
 const hosts: Host[] = [];
 
@@ -24,7 +23,9 @@ class Host {
   output = '';
 
   constructor(...args: string[]) {
-    this.process = spawn(process.execPath, [main, 'server', ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
+    this.process = spawn(process.execPath, [program, 'server', ...args], {
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
     for (const stream of [this.process.stdout, this.process.stderr]) {
       stream?.on('data', (chunk: Buffer) => {
         this.output += chunk.toString();

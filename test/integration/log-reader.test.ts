@@ -4,12 +4,11 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { closeSync, constants, mkdtempSync, openSync, readSync, rmSync, writeSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { afterAll, afterEach, expect, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
+import { program } from '../support/clusters/program.ts';
 import { clientsOf } from '../support/grpc/client-port.ts';
 
-const main = fileURLToPath(new URL('../../src/main.ts', import.meta.url));
 const folder = mkdtempSync(join(tmpdir(), 'kindred-log-reader-'));
 const processes: ChildProcess[] = [];
 const retryBudget = { timeout: 60_000, interval: 50 };
@@ -38,7 +37,7 @@ class LogReader {
   /** Starts `kindred` with both its output streams on the pipe. */
   start(args: readonly string[]): ChildProcess {
     const fd = openSync(this.#path, constants.O_WRONLY);
-    const child = spawn(process.execPath, [main, ...args], { stdio: ['ignore', fd, fd] });
+    const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', fd, fd] });
     closeSync(fd);
     processes.push(child);
     return child;
@@ -134,7 +133,7 @@ test('a node whose parent ends unasked stops, and not with 0; it counts the log 
   const member = `n1@127.0.0.1:${base}:${base + 100}:${base + 200}`;
   const child = spawn(
     process.execPath,
-    [main, 'server', '--exit-with-parent', '--engine', 'memory', '--member', member],
+    [program, 'server', '--exit-with-parent', '--engine', 'memory', '--member', member],
     { stdio: ['ignore', 'ignore', 'ignore', 'ipc'] },
   );
   processes.push(child);

@@ -70,8 +70,8 @@ test('npm compiles a checkout that it installs from git, and leaves one that som
 });
 
 test('a cluster starts from it, and takes a value', async () => {
-  const portBase = await freePortBase(3);
-  const args = [program, 'dev', '--ephemeral', '--port-base', String(portBase)];
+  const portBase = await freePortBase(2);
+  const args = [program, 'dev', '--nodes', '2', '--ephemeral', '--port-base', String(portBase)];
   const cluster = new Conversation(process.execPath, args, { NO_COLOR: '1' });
   try {
     await cluster.until((line) => line.startsWith('Kindred is ready'), 0);

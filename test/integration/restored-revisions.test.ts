@@ -1,14 +1,12 @@
 /** A restore into a new cluster never reuses the revisions or the fencing tokens of the lost one. */
 
-import { execFile } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
 import { type LocalNode, startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { runCommandLine } from '../support/fakes/scripted-node.ts';
 
-const main = join(import.meta.dirname, '../../src/main.ts');
 const balance = { bucket: 'accounts', key: Buffer.from('balance') };
 const lock = { bucket: 'locks', key: Buffer.from('leader') };
 const value = { data: Buffer.from('100') };
@@ -19,7 +17,10 @@ async function newCluster() {
   const { clients, address } = cluster.nodes[0] as LocalNode;
   return {
     ...clients,
-    kindred: (...args: string[]) => promisify(execFile)(process.execPath, [main, ...args, '-e', address]),
+    kindred: async (...args: string[]) => {
+      const { code, err } = await runCommandLine(address, args);
+      expect(code, err).toBe(0);
+    },
     put: async (key: typeof lock) => (await clients.keyValue.put({ key, value })).revision as number,
   };
 }

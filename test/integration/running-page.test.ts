@@ -5,6 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
+import { program } from '../support/clusters/program.ts';
 
 const root = join(import.meta.dirname, '../..');
 const directory = mkdtempSync(join(tmpdir(), 'kindred-running-'));
@@ -30,7 +31,7 @@ test.each([
   ],
 ])('%s', (_name, file, command, expected) => {
   writeFileSync(join(directory, 'shop-eu.yaml'), file);
-  const args = [join(root, 'src/main.ts'), ...command.split(' '), '--print-config'];
+  const args = [program, ...command.split(' '), '--print-config'];
   const printed = execFileSync(process.execPath, args, { cwd: directory, encoding: 'utf8' });
   expect(JSON.parse(printed)).toMatchObject(expected);
 });

@@ -14,6 +14,9 @@ import { failureOf } from '../support/grpc/client-port.ts';
 
 type Request = Parameters<KeyValueServiceClient['scan']>[0];
 
+/** With hundreds of puts in flight, the last ones miss their deadline on a busy machine. */
+const putsInFlight = 30;
+
 let cluster: LocalNodes;
 let nodes: readonly KeyValueServiceClient[];
 
@@ -34,9 +37,12 @@ const node = (index: number): KeyValueServiceClient => nodes[index % 3] as KeyVa
 const value = (text: string) => ({ data: Buffer.from(text) });
 
 async function put(bucket: string, keys: readonly string[]): Promise<void> {
-  await Promise.all(
-    keys.map((key, at) => node(at).put({ key: { bucket, key: Buffer.from(key) }, value: value(key) })),
-  );
+  for (let from = 0; from < keys.length; from += putsInFlight) {
+    const batch = keys.slice(from, from + putsInFlight);
+    await Promise.all(
+      batch.map((key, at) => node(at).put({ key: { bucket, key: Buffer.from(key) }, value: value(key) })),
+    );
+  }
 }
 
 async function scan(request: Request, through = 0): Promise<readonly ScanResponse[]> {

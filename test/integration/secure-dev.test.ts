@@ -6,19 +6,19 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
-import { root } from '../../tools/command.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
+import { program } from '../support/clusters/program.ts';
+import { quickFlags } from '../support/clusters/real-cluster.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 
 const run = promisify(execFile);
-const program = join(root, 'src', 'main.ts');
 
 test('a secured cluster, and what it prints', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'kindred secure-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const portBase = await freePortBase(4);
   const args = ['dev', '--secure', '--nodes', '2', '--commands', '--engine', 'memory'];
-  const more = ['--data', join(folder, 'data'), '--port-base', String(portBase)];
+  const more = ['--data', join(folder, 'data'), '--port-base', String(portBase), ...quickFlags];
   const dev = new Conversation(process.execPath, [program, ...args, ...more], { NO_COLOR: '1' });
   onTestFinished(() => dev.end('SIGTERM'));
   await dev.until((line) => line.startsWith('Try, in another terminal'), 0);

@@ -12,6 +12,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { parse } from 'yaml';
 import { root } from '../../tools/command.ts';
 import { startLocalNodes } from '../support/clusters/local-nodes.ts';
+import { program } from '../support/clusters/program.ts';
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
 
 const run = promisify(execFile);
@@ -35,7 +36,7 @@ test('the CLI, grpcurl and buf curl connect to a cluster that is secured as the 
     const env = { ...process.env, PATH: path, KINDRED_TOKEN: token };
     const command = line
       .replace('10.0.0.1:7400', address)
-      .replace(/^kindred/, `"${process.execPath}" "${join(root, 'src/main.ts')}"`);
+      .replace(/^kindred/, `"${process.execPath}" "${program}"`);
     return (await run('sh', ['-ec', command], { cwd: folder, env })).stdout;
   };
   for (const command of commandsLike(/^kindred certs /)) await shell(command);

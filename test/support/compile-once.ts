@@ -1,19 +1,63 @@
 /**
- * Compiles the store before the first test starts a node. All processes share the compiled code (`NODE_COMPILE_CACHE` in
- * vitest.config.ts), but only a process that ends by itself adds to it, and most nodes of the tests are killed.
+ * Bundles `kindred` with its dependencies before the first test starts a node. Tests start hundreds of processes, and each would
+ * otherwise spend most of its CPU time loading modules. `package.test.ts` covers the package that users install.
  */
 
-import { runCommand } from '../../tools/command.ts';
+import { randomUUID } from 'node:crypto';
+import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { build } from 'rolldown';
+import type { TestProject } from 'vitest/node';
+import { root } from '../../tools/command.ts';
+import { programVariable } from './clusters/program.ts';
+import { RealCluster } from './clusters/real-cluster.ts';
 
-const loaded = [
-  'src/cli/commands/server.ts',
-  'src/cli/commands/dev.ts',
-  'src/cli/server/node-log.ts',
-  'src/node/node.ts',
-];
+/** Has the layout of an installed package, so that `kindred dev` starts its nodes from the bundle too. */
+const folder = join(root, 'node_modules/.cache/kindred');
+const bundledProgram = join(folder, 'bin/kindred.js');
 
-export default async function compileOnce(): Promise<void> {
-  const script = loaded.map((file) => `await import('./${file}');`).join('\n');
-  const { exitCode, output } = await runCommand('node', ['--input-type=module', '--eval', script]);
-  if (exitCode !== 0) throw new Error(`the store does not load:\n${output}`);
+/** These packages load native code from their own folders. */
+const nativePackages = ['classic-level', 'lmdb', '@node-rs/crc32'];
+
+export default async function compileOnce(project: TestProject): Promise<void> {
+  // Vitest calls this function once for each project that starts nodes.
+  if (process.env[programVariable] === bundledProgram) return;
+  process.env[programVariable] = bundledProgram;
+  await compile();
+  project.onTestsRerun(compile);
+}
+
+async function compile(): Promise<void> {
+  const { output } = await build({
+    cwd: root,
+    input: ['./src/main.ts', './src/cli/lock/lock-watchdog-process.ts'],
+    platform: 'node',
+    external: nativePackages,
+    write: false,
+    output: { format: 'esm', chunkFileNames: '[name].js' },
+  });
+  for (const file of output)
+    install(join('dist', file.fileName), file.type === 'chunk' ? file.code : file.source);
+  for (const name of ['package.json', 'bin/kindred.js']) install(name, readFileSync(join(root, name)));
+  await fillCompileCache();
+}
+
+/** Replaces the file atomically, because another test run may be starting nodes from it. */
+function install(name: string, content: string | Uint8Array): void {
+  const path = join(folder, name);
+  const temporary = `${path}.${randomUUID()}`;
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(temporary, content);
+  renameSync(temporary, path);
+}
+
+/** Only a process that exits normally writes to `NODE_COMPILE_CACHE`, and tests kill most of their nodes. */
+async function fillCompileCache(): Promise<void> {
+  await using cluster = await RealCluster.start({ nodes: 1, program: bundledProgram });
+  for (const node of cluster.nodes) {
+    const key = { key: Buffer.from('key') };
+    await node.keyValue.put({ key, value: { data: Buffer.from('value') } });
+    await node.keyValue.get({ key });
+    await node.kill('SIGTERM');
+  }
 }

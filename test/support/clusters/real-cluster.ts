@@ -7,7 +7,6 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { type Channel, type ChannelCredentials, createChannel, createClient } from 'nice-grpc';
 import {
   type DiagnosticServiceClient,
@@ -19,17 +18,27 @@ import {
   TopologyServiceDefinition,
 } from '../../../src/gen/kindred/v1/topology.ts';
 import { freePorts } from '../../../tools/free-ports.ts';
+import { program } from './program.ts';
 
-const main = fileURLToPath(new URL('../../../src/main.ts', import.meta.url));
 /** A busy machine takes ten times as long as a quiet one. */
 const readyWithinMsDefault = 120_000;
 const logKept = 200_000;
+
+/** Flags that make nodes start, rebalance and reconnect sooner, for tests that don't depend on these defaults. */
+export const quickFlags: readonly string[] = [
+  '--set',
+  'cluster.partitions=64',
+  '--set',
+  'peers.reconnect_ms_max=200',
+];
 
 export interface RealClusterOptions {
   readonly nodes?: number;
   readonly engine?: 'lsm' | 'btree' | 'memory';
   /** Further flags of `kindred server`, for all nodes. */
   readonly flags?: readonly string[];
+  /** The script that the nodes run. Default: see `program.ts`. */
+  readonly program?: string;
   /** Flags of the processes' Node, before the program. */
   readonly nodeFlags?: readonly string[];
   /** Where data directories are made; default a temporary one, removed at the end. */
@@ -223,7 +232,7 @@ export class RealCluster {
       const command = [
         process.execPath,
         ...nodeFlags,
-        main,
+        options.program ?? program,
         'server',
         '--exit-with-parent',
         ...own,
