@@ -6,8 +6,8 @@ import {
   canonicalConfiguration,
   configurationDifferences,
 } from '../config/config.ts';
+import { mayStartWithJoinedMap } from '../core/cluster-map/change-duties.ts';
 import { type ClusterMap, decodeMap, encodeMap, membersOf } from '../core/cluster-map/cluster-map.ts';
-import { bucketsToForget } from '../core/cluster-map/deleted-buckets.ts';
 import { formatOfMap } from '../core/cluster-map/map-format.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -34,12 +34,7 @@ export async function adoptStoredMap(
       `the cluster map in ${config.storage.path} does not decode. Empty the data directory and start the node with --join: it is rebuilt from its peers`,
     );
   }
-  // Data of buckets that were deleted since are dropped when the node runs, while it moves from its own map to the newer one.
-  // The same is done with records that the node no longer owns.
-  const hasMissed = map !== undefined && joined !== undefined && joined.number > map.number + 1;
-  const hasOldData =
-    identity.highWaterMicros > 0 && (hasMissed || bucketsToForget(joined ?? {}, map).length > 0);
-  if (joined !== undefined && joined.number > (map?.number ?? 1) && !hasOldData) {
+  if (joined !== undefined && mayStartWithJoinedMap(joined, map, identity.highWaterMicros > 0)) {
     await identity.saveClusterMap(encodeMap(joined), formatOfMap(joined));
     map = joined;
   }

@@ -8,8 +8,8 @@ import type { Env } from '../env/env.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Logger } from '../observe/log.ts';
+import type { DataStore } from '../storage/data-store.ts';
 import { logFailure } from '../storage/log-failure.ts';
-import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { Administration } from './admin/administration.ts';
 import { type AdministrationDependencies, ClusterAdministration } from './admin/cluster-administration.ts';
 import { type PlanGossip, PlannedChanges } from './admin/planned-changes.ts';
@@ -21,14 +21,13 @@ import { ChangeDriver } from './rebalance/change-driver.ts';
 import type { ChangePart } from './rebalance/change-part.ts';
 
 export interface ReconfigurationDependencies
-  extends Pick<AdministrationDependencies, 'promises' | 'waitingNodes' | 'lastStoreOf'> {
+  extends Pick<AdministrationDependencies, 'waitingNodes' | 'lastStoreOf'> {
   readonly env: Pick<Env, 'clock' | 'timers' | 'random'>;
   readonly log: Logger;
   readonly layout: ClusterLayout;
-  readonly identity: IdentityStore;
+  readonly store: Pick<DataStore, 'identity'> & Pick<AdministrationDependencies, 'promises'>;
   /** `recheck` makes the handshakes announce a new storage format. */
-  readonly peers: MemberLinks & { recheck(): void };
-  readonly gossip: PlanGossip;
+  readonly peers: MemberLinks & { readonly gossip: { readonly state: PlanGossip }; recheck(): void };
   readonly changePart: Pick<ChangePart, 'progress' | 'dropObsolete'>;
 }
 
@@ -41,13 +40,15 @@ export class Reconfiguration implements BackgroundService {
   readonly #driver: ChangeDriver;
 
   constructor(dependencies: ReconfigurationDependencies) {
-    const { env, log, layout, identity, peers, gossip, changePart } = dependencies;
+    const { env, log, layout, peers, changePart } = dependencies;
+    const { identity, promises } = dependencies.store;
     const self = layout.self.id;
     const handshakeOf = (node: NodeId): Hello | undefined =>
       peers.isUp(node) ? peers.link(node).peer : undefined;
     const storeOf = (node: NodeId): number | undefined =>
       node === self ? identity.replicaId : handshakeOf(node)?.replicaId;
-    const shared = { ...dependencies, handshakeOf, storeOf, onError: logFailure(log, 'a membership change') };
+    const onError = logFailure(log, 'a membership change');
+    const shared = { ...dependencies, identity, promises, handshakeOf, storeOf, onError };
     const keeper = new MapKeeper({
       ...shared,
       prepare: (map) => layout.prepare(map, () => yieldToEventLoop(env.timers)),
@@ -62,7 +63,7 @@ export class Reconfiguration implements BackgroundService {
     };
     const ask = memberRequests({ clock: env.clock, peers }, self, this.calls);
     const next = new NextMap({ ...shared, ask, keeper });
-    const plans = new PlannedChanges(layout, gossip);
+    const plans = new PlannedChanges(layout, peers.gossip.state);
     this.administration = new ClusterAdministration({ ...shared, ask, next, plans, fetcher: this.fetcher });
     this.#driver = new ChangeDriver({ ...shared, ask, next });
     layout.onChange((map, before) => logMap(log, map, before));

@@ -28,18 +28,12 @@ import {
 } from '../core/linearizable/partition-promise.ts';
 import { revisionFloor } from '../core/linearizable/revision-floor.ts';
 import { nameOf } from '../env/key-name.ts';
+import type { PromiseStore } from '../storage/stores/promise-store.ts';
 import type { NewestRecord, PendingRecords } from './pending-records.ts';
-
-/** Where promises are stored. `PromiseStore` in production. */
-export interface Promises {
-  get(place: KeyPartition): PartitionPromise;
-  storing(place: KeyPartition): Promise<void> | undefined;
-  put(place: KeyPartition, promise: PartitionPromise): Promise<void>;
-}
 
 export interface LinearizableRecordsDependencies {
   readonly pending: Pick<PendingRecords, 'newest' | 'write' | 'take'>;
-  readonly promises: Promises;
+  readonly promises: Pick<PromiseStore, 'get' | 'storing' | 'put'>;
   readonly crc32: (bytes: Uint8Array) => number;
   /** Leaders may only take greater rounds than this: see `ClusterMap`. */
   readonly roundsFrom: () => number;

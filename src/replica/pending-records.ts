@@ -13,8 +13,7 @@ import { decodeRecord } from '../core/causality/record-codec.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { nameOf } from '../env/key-name.ts';
-import type { EngineError } from '../storage/engine.ts';
-import type { StoredRead } from '../storage/stores/record-store.ts';
+import type { RecordStore, StoredRead } from '../storage/stores/record-store.ts';
 import {
   CachedRecord,
   type HeldKey,
@@ -23,22 +22,8 @@ import {
   type RecordPlace,
 } from './record-cache.ts';
 
-/** Where records are stored. `RecordStore` in production. */
-export interface Records {
-  /** The first failed write. After it nothing may be read either. */
-  readonly failure: EngineError | undefined;
-  /** Throws EngineError. */
-  read(partition: PartitionId, recordKey: Uint8Array): StoredRead;
-  /** Stores the records in the order of the calls. After a rejection with EngineError all later writes are rejected, too. */
-  write(
-    partition: PartitionId,
-    recordKey: Uint8Array,
-    record: Uint8Array,
-    options: { readonly sync: boolean },
-  ): Promise<void>;
-  /** Removes a record, also in the order of the calls. Rejects likewise. */
-  remove(partition: PartitionId, recordKey: Uint8Array, options: { readonly sync: boolean }): Promise<void>;
-}
+/** Writes and removals are stored in the order of the calls. */
+export type Records = Pick<RecordStore, 'failure' | 'read' | 'write' | 'remove'>;
 
 /**
  * Called for every change of a record, before the change is queued for the disk and in one piece with that. The Merkle trees in
@@ -303,19 +288,12 @@ export class PendingRecords {
     const current = this.stored(place.partition, place.recordKey);
     if (current.kind === 'absent') return { kind: 'absent' };
     if (current.kind === 'damaged' || !mayRemove(current.record)) return { kind: 'kept' };
-    const options = { sync: false };
-    this.#changes.changed(place, current.bytes, undefined, options.sync);
-    const stored = this.#records.remove(place.partition, place.recordKey, options);
-    this.#keep(place, undefined, stored);
-    return { kind: 'removed', stored };
+    return { kind: 'removed', stored: this.#remove(place, current.bytes, false) };
   }
 
   /** Removes what `newest()` has just returned, in the same piece. When this resolves, the removal is on stable storage. */
   take(place: RecordPlace, newest: NewestRecord): Promise<void> {
-    this.#changes.changed(place, bytesOf(newest), undefined, true);
-    const stored = this.#records.remove(place.partition, place.recordKey, { sync: true });
-    this.#keep(place, undefined, stored);
-    return stored;
+    return this.#remove(place, bytesOf(newest), true);
   }
 
   /** Whether the record on the disk is damaged, and no change is on its way to replace it. Throws EngineError. */
@@ -331,10 +309,15 @@ export class PendingRecords {
    */
   removeCorrupt(place: RecordPlace): boolean {
     if (!this.isCorrupt(place)) return false;
-    this.#changes.changed(place, 'damaged', undefined, false);
-    const stored = this.#records.remove(place.partition, place.recordKey, { sync: false });
-    this.#keep(place, undefined, stored);
+    void this.#remove(place, 'damaged', false);
     return true;
+  }
+
+  #remove(place: RecordPlace, before: Uint8Array | 'damaged' | undefined, sync: boolean): Promise<void> {
+    this.#changes.changed(place, before, undefined, sync);
+    const stored = this.#records.remove(place.partition, place.recordKey, { sync });
+    this.#keep(place, undefined, stored);
+    return stored;
   }
 
   #keep(

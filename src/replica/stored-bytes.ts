@@ -11,14 +11,19 @@
 
 import type { PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
+import {
+  decodeLinearizableRecord,
+  isLinearizableRecord,
+  mayGo,
+} from '../core/linearizable/linearizable-record-codec.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
+import { type Death, deathOfEncoded } from '../core/repair/tombstone.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Clock, Env } from '../env/env.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';
-import { ExpiringBytes } from './expiring-bytes.ts';
 import type { RecordPlace } from './record-cache.ts';
 
 export interface StoredBytesDependencies {
@@ -36,6 +41,12 @@ export interface BucketFill {
 }
 
 const keysPerSlice = 256;
+const microsPerSecond = 1_000_000;
+/**
+ * Records are grouped into time slots to bound the memory. A slot lasts one second, or up to this fraction of the record's TTL if
+ * that is longer.
+ */
+const slotsPerTtl = 1_024;
 
 export class StoredBytes implements BackgroundService {
   readonly #deps: StoredBytesDependencies;
@@ -191,4 +202,55 @@ class CountedBucket {
 
 function sizeOf(recordKey: Uint8Array, record: Uint8Array): number {
   return recordKey.length + record.length;
+}
+
+/** A sum of record sizes that excludes deleted records, and drops each expiring record shortly after it expires. */
+class ExpiringBytes {
+  #total = 0;
+  /** The bytes that expire in each slot, by the end of the slot in microseconds since 1970. */
+  readonly #slots = new Map<number, number>();
+  #nextExpiryMicros = Number.POSITIVE_INFINITY;
+
+  /** Adds `bytes` until `record` expires. Pass the same record with a negative size to remove it again. */
+  add(record: Uint8Array, bytes: number, nowMicros: number): void {
+    const death = expiryOf(record);
+    if (death !== undefined) {
+      if (death.ttlMicros <= 0) return;
+      const endMicros = slotEndOf(death);
+      if (endMicros <= nowMicros) return;
+      const inSlot = (this.#slots.get(endMicros) ?? 0) + bytes;
+      if (inSlot === 0) this.#slots.delete(endMicros);
+      else this.#slots.set(endMicros, inSlot);
+      this.#nextExpiryMicros = Math.min(this.#nextExpiryMicros, endMicros);
+    }
+    this.#total += bytes;
+  }
+
+  /** The bytes of all records that have not expired. */
+  total(nowMicros: number): number {
+    if (nowMicros < this.#nextExpiryMicros) return this.#total;
+    this.#nextExpiryMicros = Number.POSITIVE_INFINITY;
+    for (const [endMicros, bytes] of this.#slots) {
+      if (endMicros > nowMicros) this.#nextExpiryMicros = Math.min(this.#nextExpiryMicros, endMicros);
+      else {
+        this.#slots.delete(endMicros);
+        this.#total -= bytes;
+      }
+    }
+    return this.#total;
+  }
+}
+
+/** Returns `undefined` for a record that never expires, and a TTL of 0 for a deleted one. */
+function expiryOf(record: Uint8Array): Death | undefined {
+  if (!isLinearizableRecord(record)) return deathOfEncoded(record);
+  if (!mayGo(record)) return undefined;
+  const { value, writtenAt, expiresAt = writtenAt } = decodeLinearizableRecord(record);
+  return { deadSinceMicros: expiresAt, ttlMicros: value === undefined ? 0 : expiresAt - writtenAt };
+}
+
+function slotEndOf({ deadSinceMicros, ttlMicros }: Death): number {
+  const seconds = Math.max(1, ttlMicros / microsPerSecond / slotsPerTtl);
+  const slotMicros = 2 ** Math.floor(Math.log2(seconds)) * microsPerSecond;
+  return Math.ceil(deadSinceMicros / slotMicros) * slotMicros;
 }

@@ -1,7 +1,13 @@
 import { expect, test } from 'vitest';
 import { nodeId, partitionId } from '../identity.ts';
 import { ownerClass, stableOwnerClass } from '../layout/owner-class.ts';
-import { mustCompare, mustDropBeforeAdopting, mustRaiseEpochFloor, planCopy } from './change-duties.ts';
+import {
+  mayStartWithJoinedMap,
+  mustCompare,
+  mustDropBeforeAdopting,
+  mustRaiseEpochFloor,
+  planCopy,
+} from './change-duties.ts';
 import type { ChangedPartition, ChangeStep } from './cluster-map.ts';
 
 const nodes = (letters: string) => [...letters].map(nodeId);
@@ -52,4 +58,13 @@ test('a member that skips a map drops unowned records first, except in the clean
   });
   const maps = [mapOf(5), mapOf(6), mapOf(6, 'copy'), mapOf(6, 'tidy')];
   expect(maps.map((map) => mustDropBeforeAdopting(map, 4))).toEqual([false, true, true, false]);
+});
+
+test('a node starts with the map that it joined with, unless it may hold obsolete data', () => {
+  const withDeletion = { number: 5, deleted: [{ name: 'carts', by: 3, isGone: true }] };
+  expect(mayStartWithJoinedMap({ number: 5 }, { number: 4 }, true)).toBe(true);
+  expect(mayStartWithJoinedMap({ number: 4 }, { number: 4 }, true)).toBe(false);
+  expect(mayStartWithJoinedMap({ number: 6 }, { number: 4 }, true)).toBe(false);
+  expect(mayStartWithJoinedMap(withDeletion, undefined, true)).toBe(false);
+  expect(mayStartWithJoinedMap(withDeletion, undefined, false)).toBe(true);
 });

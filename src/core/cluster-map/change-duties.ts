@@ -3,6 +3,7 @@
 import type { NodeId, PartitionId } from '../identity.ts';
 import { copiesMax, type OwnerClass } from '../layout/owner-class.ts';
 import type { ChangedPartition, ChangeStep, ClusterMap } from './cluster-map.ts';
+import { bucketsToForget } from './deleted-buckets.ts';
 
 /** The partitions that a change brings to a member. */
 export interface CopyPlan {
@@ -65,6 +66,20 @@ export function mustDropBeforeAdopting(
   current: number,
 ): boolean {
   return next.number !== current + 1 && next.change?.step !== 'tidy';
+}
+
+/**
+ * Whether a starting node may store the map that it got when it joined, instead of starting with its `stored` map. If its data may
+ * include deleted buckets or records that it no longer owns, it may not. It drops those while it runs, when it adopts the newer map.
+ */
+export function mayStartWithJoinedMap(
+  joined: Pick<ClusterMap, 'number' | 'deleted'>,
+  stored: Pick<ClusterMap, 'number' | 'deleted'> | undefined,
+  hasServed: boolean,
+): boolean {
+  const hasSkippedMaps = stored !== undefined && joined.number > stored.number + 1;
+  const hasObsoleteData = hasServed && (hasSkippedMaps || bucketsToForget(joined, stored).length > 0);
+  return joined.number > (stored?.number ?? 1) && !hasObsoleteData;
 }
 
 /** Whether the partition comes to the node or, in the cleanup phase, leaves it. */

@@ -39,15 +39,13 @@ export function wireReconfiguration(
 ): ReconfigurationParts {
   const { replica, peers, antiEntropy, hints } = parts;
   const { store, trees, recordCache, lateWrites, checked } = replica;
-  const { identity, promises } = store;
+  const { identity } = store;
+  const shared = { env, log, layout, store };
   const changePart = new ChangePart({
     ...parts,
-    env,
-    log,
-    layout,
-    store,
+    ...shared,
     lateWrites,
-    unownedRecords: new UnownedRecords({ env, layout, store, trees, recordCache }),
+    unownedRecords: new UnownedRecords({ ...shared, trees, recordCache }),
     hints: { waitsFor: (signal) => hints.waitsFor(() => signal.aborted) },
     compare: ({ ownerClass, signal, ...exchange }) => {
       const options = { scope: 'held', bucket: undefined, dryRun: false, throttle: unthrottled } as const;
@@ -65,18 +63,8 @@ export function wireReconfiguration(
       }),
   });
   const waitingNodes = new WaitingNodes({ layout });
-  const reconfiguration = new Reconfiguration({
-    env,
-    log,
-    layout,
-    identity,
-    promises,
-    peers,
-    gossip: peers.gossip.state,
-    changePart,
-    waitingNodes,
-    lastStoreOf: (node) => checked.log.lastStoreOf(node),
-  });
+  const lastStoreOf = checked.log.lastStoreOf.bind(checked.log);
+  const reconfiguration = new Reconfiguration({ ...shared, peers, changePart, waitingNodes, lastStoreOf });
   const { fetcher } = reconfiguration;
   return { reconfiguration, changePart, waitingNodes, learnFrom: fetcher.learnFrom.bind(fetcher) };
 }

@@ -1,7 +1,4 @@
-/**
- * This node's copy of the records, and all that follows every change of a record: the Merkle trees that comparisons read, and
- * the judge of tombstones. Part of the composition root.
- */
+/** Wires this node's records, and everything that follows their changes, such as the Merkle trees and the tombstone index. */
 
 import type { Config } from '../../config/config.ts';
 import { HybridClock } from '../../core/causality/clocks.ts';
@@ -25,8 +22,6 @@ import type { NodeOverrides } from '../node-overrides.ts';
 import { identityOf } from '../open-store.ts';
 import { closeWhenRead, wireEpochClosing } from './wire-epoch-closing.ts';
 import { type CheckedTombstones, checkTombstones } from './wire-tombstones.ts';
-
-const requestMemory = { entriesMax: 100_000, windowMs: 600_000 };
 
 /** The parts of a node that hold and follow its records. */
 export interface ReplicaParts {
@@ -83,7 +78,7 @@ export async function wireReplica(
   };
   const requests = new RequestMemory(
     { monotonicMs: () => env.clock.monotonicMs(), crc32, nameOf },
-    requestMemory,
+    { entriesMax: 100_000, windowMs: 600_000 },
   );
   const closing = wireEpochClosing(foundation, store, config, overrides);
   const writable = (): number => store.identity.writtenFormat;
@@ -129,10 +124,7 @@ export async function wireReplica(
     },
     { partitions: layout.partitions, rebuildEveryMs: config.antiEntropy.rebuildIntervalMs },
   );
-  const lateWrites = new LateWrites({
-    leaving: () => layout.leavingPartitions,
-    storeOf: (node) => checked.log.lastStoreOf(node),
-  });
+  const lateWrites = new LateWrites({ layout, exchanges: checked.log });
   // Opened before anything is written, because the trees must know by then what is stored of them.
   await trees.open();
   layout.onChange((map, before) => {

@@ -66,7 +66,7 @@ export class ClusterAdministration implements Administration {
     const { env, layout, ask } = dependencies;
     this.#deps = dependencies;
     this.#reports = new MemberReports(ask, env.clock);
-    this.#observer = new ChangeObserver(layout, () => env.clock.monotonicMs());
+    this.#observer = new ChangeObserver(layout, env.clock);
   }
 
   async plan(wish: ChangeWish): Promise<ChangePlan | Rejection> {

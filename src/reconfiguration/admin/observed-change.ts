@@ -2,57 +2,40 @@
 
 import type { Arrangement, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
+import type { Clock } from '../../env/env.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { ObservedChange } from './administration.ts';
 
 export class ChangeObserver {
-  readonly #monotonicMs: () => number;
-  #change:
-    | { begunMs: number; endedMs: number | undefined; mapNumber: number; wasAborted: boolean }
-    | undefined;
-  /** Who owned the keys before the change. */
-  #before: Arrangement | undefined;
+  readonly #layout: Pick<ClusterLayout, 'map'>;
+  readonly #clock: Clock;
+  /** `before` says who owned the keys before the change. */
+  #running: { readonly begunMs: number; readonly before: Arrangement } | undefined;
+  #ended: ObservedChange | undefined;
 
-  constructor(layout: Pick<ClusterLayout, 'map' | 'onChange'>, monotonicMs: () => number) {
-    this.#monotonicMs = monotonicMs;
-    if (layout.map.change !== undefined) this.#begin(layout.map);
-    layout.onChange((map, before) => this.#changed(map, before));
+  constructor(layout: Pick<ClusterLayout, 'map' | 'onChange'>, clock: Clock) {
+    this.#layout = layout;
+    this.#clock = clock;
+    this.#follow(layout.map, layout.map);
+    layout.onChange((map, previous) => this.#follow(map, previous));
   }
 
   get last(): ObservedChange | undefined {
-    const change = this.#change;
-    if (change === undefined) return undefined;
-    const { begunMs, endedMs, mapNumber, wasAborted } = change;
-    const ended = wasAborted ? 'aborted' : 'done';
-    return {
-      state: endedMs === undefined ? 'running' : ended,
-      mapNumber,
-      durationMs: (endedMs ?? this.#monotonicMs()) - begunMs,
-    };
+    return this.#running === undefined ? this.#ended : this.#observed('running', this.#running.begunMs);
   }
 
-  #changed(map: ClusterMap, before: ClusterMap): void {
-    if (before.change === undefined && map.change !== undefined) this.#begin(before);
-    if (this.#change === undefined || this.#change.endedMs !== undefined) return;
-    this.#change.mapNumber = map.number;
-    if (map.change !== undefined) return;
-    this.#change.endedMs = this.#monotonicMs();
-    this.#change.wasAborted =
-      this.#before !== undefined &&
-      hasSameOwners(
-        { present: this.#before, change: undefined },
-        { present: map.present, change: undefined },
-      );
+  #follow(map: ClusterMap, { present, change }: ClusterMap): void {
+    if (map.change !== undefined) {
+      const before = change?.step === 'tidy' ? change.other : present;
+      this.#running ??= { begunMs: this.#clock.monotonicMs(), before };
+    } else if (this.#running !== undefined) {
+      const wasAborted = hasSameOwners({ present: this.#running.before, change: undefined }, map);
+      this.#ended = this.#observed(wasAborted ? 'aborted' : 'done', this.#running.begunMs);
+      this.#running = undefined;
+    }
   }
 
-  #begin(before: ClusterMap): void {
-    this.#before = ownersIn(before);
-    const begunMs = this.#monotonicMs();
-    this.#change = { begunMs, endedMs: undefined, mapNumber: before.number, wasAborted: false };
+  #observed(state: ObservedChange['state'], begunMs: number): ObservedChange {
+    return { state, mapNumber: this.#layout.map.number, durationMs: this.#clock.monotonicMs() - begunMs };
   }
-}
-
-/** Who owned the keys before the change. Without a change: who owns them now. */
-function ownersIn({ present, change }: ClusterMap): Arrangement {
-  return change?.step === 'tidy' ? change.other : present;
 }

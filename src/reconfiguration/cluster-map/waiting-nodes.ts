@@ -92,8 +92,6 @@ export class WaitingNodes implements BackgroundService {
   }
 }
 
-function waitingNode(request: WaitRequest): WaitingNode {
-  const { host, clientPort, peerPort, httpPort, zone, weight, diskFree, softwareVersion } = request;
-  const id = nodeId(request.nodeId);
-  return { id, host, clientPort, peerPort, httpPort, zone, weight, diskFree, softwareVersion };
+function waitingNode({ nodeId: id, clusterId, ...description }: WaitRequest): WaitingNode {
+  return { id: nodeId(id), ...description };
 }

@@ -31,7 +31,10 @@ const both = stepAfter(copy, 'both', old, next);
 const cleanUp = stepAfter(both, 'tidy', next, old);
 
 const n2 = nodeId('n2');
-const dependencies = { leaving: () => new Set([partitionId(1)]), storeOf: () => 7 };
+const dependencies = {
+  layout: { leavingPartitions: new Set([partitionId(1)]) },
+  exchanges: { lastStoreOf: () => 7 },
+};
 const record = (key: string) => ({ partition: partitionId(1), recordKey: Buffer.from(key) });
 
 /** What is known after these maps, with a record written by each. */
@@ -66,7 +69,7 @@ test('nothing is known after a change that was taken back, after a missed map, a
 
 test('a member that has got another disk may lack anything', () => {
   let store: number | undefined = 7;
-  const late = new LateWrites({ ...dependencies, storeOf: () => store });
+  const late = new LateWrites({ ...dependencies, exchanges: { lastStoreOf: () => store } });
   late.layoutChanged(both, copy);
   late.changed({ partition: partitionId(1), recordKey: Uint8Array.of(0, 255, 128) });
   late.layoutChanged(cleanUp, both);

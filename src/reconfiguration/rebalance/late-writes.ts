@@ -8,14 +8,14 @@ import { mapKeyOf } from '../../core/bytes.ts';
 import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
+import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 
 type Change = Pick<ClusterMap, 'number' | 'present' | 'change'>;
 
 export interface LateWritesDependencies {
-  /** The partitions that this node owns now, and will not own after the change. */
-  readonly leaving: () => ReadonlySet<PartitionId>;
-  /** The data store of a member, by its replica id. `undefined`: not known. */
-  readonly storeOf: (node: NodeId) => number | undefined;
+  readonly layout: Pick<ClusterLayout, 'leavingPartitions'>;
+  /** See `ExchangeLog`. */
+  readonly exchanges: { lastStoreOf(node: NodeId): number | undefined };
 }
 
 interface Known {
@@ -41,23 +41,17 @@ export class LateWrites {
   layoutChanged(map: Change, before: Change): void {
     if (map.change?.step === 'both') {
       // Each such map begins all comparisons again.
-      const { leaving, storeOf } = this.#deps;
-      const stores = new Map(membersOf(map).map(({ id }) => [id, storeOf(id)]));
-      this.#known = { leaving: leaving(), stores, names: new Set() };
+      const { layout, exchanges } = this.#deps;
+      const stores = new Map(membersOf(map).map(({ id }) => [id, exchanges.lastStoreOf(id)]));
+      this.#known = { leaving: layout.leavingPartitions, stores, names: new Set() };
     } else if (!haveNewOwnersTakenOver(map, before)) this.forget();
   }
 
   /** Follows each change of a record. */
-  changed({
-    partition,
-    recordKey,
-  }: {
-    readonly partition: PartitionId;
-    readonly recordKey: Uint8Array;
-  }): void {
-    if (this.#known?.leaving.has(partition) !== true) return;
+  changed(place: { readonly partition: PartitionId; readonly recordKey: Uint8Array }): void {
+    if (this.#known?.leaving.has(place.partition) !== true) return;
     const { names } = this.#known;
-    names.add(mapKeyOf(recordKey));
+    names.add(mapKeyOf(place.recordKey));
     if (names.size > keysMax) this.forget();
   }
 
@@ -73,7 +67,7 @@ export class LateWrites {
   keysFor(member: NodeId): readonly Uint8Array[] | undefined {
     if (this.#known === undefined) return undefined;
     const { stores, names } = this.#known;
-    const store = this.#deps.storeOf(member);
+    const store = this.#deps.exchanges.lastStoreOf(member);
     if (store === undefined || store !== stores.get(member)) return undefined;
     return [...names].map((name) => Buffer.from(name, 'latin1'));
   }

@@ -9,10 +9,11 @@
  * that was made while the store was open and is laid over it before the next opening.
  */
 
-import { type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
+import { mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { DirectoryMark } from '../engine.ts';
 import { engineError } from '../engines/engine-failure.ts';
+import { syncDirectory } from './directories.ts';
 
 const folderName = 'mark';
 const advice =
@@ -62,10 +63,7 @@ async function makeMark(path: string, folder: string, name: string): Promise<str
   } finally {
     await file.close();
   }
-  for (const directory of [folder, path]) {
-    const handle: FileHandle = await open(directory, 'r');
-    await handle.sync().finally(() => handle.close());
-  }
+  for (const directory of [folder, path]) await syncDirectory(directory);
   return made;
 }
 

@@ -3,9 +3,10 @@
  * still want to look at them.
  */
 
-import { lstat, mkdir, open, readdir, rename } from 'node:fs/promises';
+import { lstat, mkdir, readdir, rename } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { engineError } from '../engines/engine-failure.ts';
+import { syncDirectory } from './directories.ts';
 
 /** Moves the directory `path` to `<path>.outdated-<stamp>` and returns where it is. Rejects with EngineError. */
 export type Quarantine = (path: string, stamp: string) => Promise<string>;
@@ -49,9 +50,4 @@ async function isRenamed(directory: string, aside: string): Promise<boolean> {
 /** What was set aside before, and the folder that belongs to the file system of a mount point. Only root can move that. */
 function isLeft(name: string): boolean {
   return name.startsWith('outdated-') || name === 'lost+found';
-}
-
-async function syncDirectory(path: string): Promise<void> {
-  const handle = await open(path, 'r');
-  await handle.sync().finally(() => handle.close());
 }

@@ -6,6 +6,7 @@
 
 import { assert } from '../../core/assert.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
+import { number64 } from '../number64.ts';
 
 /** A hint as it is stored. */
 export interface StoredHint {
@@ -61,7 +62,7 @@ export function hintKeyOf(target: NodeId, recordKey: Uint8Array): Uint8Array {
 /** The engine key of a hint's entry in the order of age. */
 export function orderKeyOf(target: NodeId, { keptAtMicros, recordKey }: HintOrder): Uint8Array {
   const behind = new Uint8Array(keptAtLength + recordKey.length);
-  setU53(behind, 0, keptAtMicros);
+  behind.set(number64(keptAtMicros));
   behind.set(recordKey, keptAtLength);
   return keyOf(orderPrefix, target, behind);
 }
@@ -108,8 +109,8 @@ export function encodeHint(hint: StoredHint): Uint8Array {
   payload[0] = format;
   payload[1] =
     (hint.counted ? flagCounted : 0) | (hint.madeHere ? flagMadeHere : 0) | (hint.unsent ? flagUnsent : 0);
-  setU53(payload, 2, hint.keptAtMicros);
-  setU53(payload, 10, hint.receiverMark);
+  payload.set(number64(hint.keptAtMicros), 2);
+  payload.set(number64(hint.receiverMark), 10);
   payload.set(hint.record, headerLength);
   return payload;
 }
@@ -149,13 +150,7 @@ function keyOf(prefix: number, target: NodeId, behind: Uint8Array): Uint8Array {
   return key;
 }
 
-/** Big-endian, so that the order of the bytes is the order of the numbers. */
-function setU53(bytes: Uint8Array, at: number, value: number): void {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  view.setUint32(at, Math.floor(value / 2 ** 32));
-  view.setUint32(at + 4, value % 2 ** 32);
-}
-
+/** Unlike `readNumber64`, this returns a number even for the bytes of a corrupt key. */
 function getU53(bytes: Uint8Array, at: number): number {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   return view.getUint32(at) * 2 ** 32 + view.getUint32(at + 4);

@@ -30,14 +30,7 @@ import {
   type StoredHint,
   targetOf,
 } from './hint-format.ts';
-
-export interface HintStoreDependencies {
-  readonly engine: StorageEngine;
-  readonly crc32: Crc32;
-  readonly env: Env;
-  /** The group commit that is shared with the other stores of the engine. Without it the hint store makes its own. */
-  readonly commit?: GroupCommit;
-}
+import type { StoreDependencies } from './store-dependencies.ts';
 
 export interface HintStoreOptions {
   /**
@@ -90,10 +83,7 @@ const checksumLength = 4;
 const nothing = new Uint8Array(0);
 
 /** Opens the hints of a store and counts them. Throws EngineError. */
-export async function openHintStore(
-  deps: HintStoreDependencies,
-  options: HintStoreOptions,
-): Promise<HintStore> {
+export async function openHintStore(deps: StoreDependencies, options: HintStoreOptions): Promise<HintStore> {
   const store = new HintStore(deps, options);
   await store.countStored();
   return store;
@@ -114,7 +104,7 @@ export class HintStore {
   readonly #countedListeners: ((target: NodeId, keptAtMicros: number) => void)[] = [];
 
   /** Use `openHintStore`. */
-  constructor(deps: HintStoreDependencies, options: HintStoreOptions) {
+  constructor(deps: StoreDependencies, options: HintStoreOptions) {
     this.#engine = deps.engine;
     this.#crc32 = deps.crc32;
     this.#env = deps.env;

@@ -11,7 +11,7 @@ import type { NodeId, ReplicaId } from '../../core/identity.ts';
 import { firstFormat } from '../../core/membership/storage-format.ts';
 import { RunningTime } from '../../core/running-time.ts';
 import type { Env } from '../../env/env.ts';
-import type { EngineError, EngineOperation, StorageEngine } from '../engine.ts';
+import type { EngineError, EngineOperation } from '../engine.ts';
 import { GroupCommit } from '../engines/group-commit.ts';
 import { number64 } from '../number64.ts';
 import type { Crc32 } from '../value-envelope.ts';
@@ -30,17 +30,10 @@ import {
   type StoredIdentity,
   valueFilesFormat,
 } from './identity-format.ts';
+import type { StoreDependencies } from './store-dependencies.ts';
 
 /** The most changes of the layout that a refusal lists. The rest are counted. */
 const changesShownMax = 5;
-
-export interface IdentityDependencies {
-  readonly engine: StorageEngine;
-  readonly crc32: Crc32;
-  readonly env: Env;
-  /** The group commit that is shared with the other stores of the engine. Without it this store makes its own. */
-  readonly commit?: GroupCommit;
-}
 
 /** Another store whose data this store holds. */
 export interface FormerStore {
@@ -51,7 +44,7 @@ export interface FormerStore {
 
 /** Opens the identity of a store, or creates one in an empty store. Throws IdentityError or EngineError. */
 export async function openIdentityStore(
-  deps: IdentityDependencies,
+  deps: StoreDependencies,
   options: IdentityOptions,
 ): Promise<IdentityStore> {
   const stored = await readIdentity(deps, options);
@@ -226,7 +219,7 @@ export class IdentityStore {
 
   /** Use `openIdentityStore`. */
   constructor(
-    deps: IdentityDependencies,
+    deps: StoreDependencies,
     opened: {
       readonly stored: StoredIdentity;
       readonly epochsBefore: StoredEpochs;

@@ -11,15 +11,9 @@ import { PartitionTable } from '../../core/layout/partition-table.ts';
 import { noPromise, type PartitionPromise } from '../../core/linearizable/partition-promise.ts';
 import { decodePromise, encodePromise } from '../../core/linearizable/partition-promise-codec.ts';
 import type { StorageEngine } from '../engine.ts';
-import type { GroupCommit } from '../engines/group-commit.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import { linearizableFormat } from './identity-format.ts';
-
-export interface PromiseStoreDependencies {
-  readonly engine: StorageEngine;
-  readonly crc32: Crc32;
-  readonly commit: GroupCommit;
-}
+import type { StoreDependencies } from './store-dependencies.ts';
 
 interface Held {
   promise: PartitionPromise;
@@ -45,7 +39,7 @@ export async function hasForgottenPromises(engine: StorageEngine, crc32: Crc32):
  * Below the format of linearizable keys there are no promises. Rejects with EngineError.
  */
 export async function openPromiseStore(
-  deps: PromiseStoreDependencies,
+  deps: Required<Omit<StoreDependencies, 'env'>>,
   format: number,
 ): Promise<PromiseStore> {
   const held = new PartitionTable<Held>();
@@ -59,11 +53,11 @@ export async function openPromiseStore(
 }
 
 export class PromiseStore {
-  readonly #deps: PromiseStoreDependencies;
+  readonly #deps: Required<Omit<StoreDependencies, 'env'>>;
   readonly #held: PartitionTable<Held>;
 
   /** Use `openPromiseStore`. */
-  constructor(deps: PromiseStoreDependencies, held: PartitionTable<Held>) {
+  constructor(deps: Required<Omit<StoreDependencies, 'env'>>, held: PartitionTable<Held>) {
     this.#deps = deps;
     this.#held = held;
   }

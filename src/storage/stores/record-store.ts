@@ -16,6 +16,7 @@ import { GroupCommit } from '../engines/group-commit.ts';
 import { removeRange } from '../remove-range.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import { entryBlocks } from './entry-blocks.ts';
+import type { StoreDependencies } from './store-dependencies.ts';
 
 /** The first byte of every engine key of a record. */
 const recordPrefix = 0x01;
@@ -36,14 +37,6 @@ export interface StoredBlock {
   readonly entries: readonly StoredEntry[];
 }
 
-export interface RecordStoreDependencies {
-  readonly engine: StorageEngine;
-  readonly crc32: Crc32;
-  readonly env: Env;
-  /** The group commit that is shared with the other stores of the engine. Without it the record store makes its own. */
-  readonly commit?: GroupCommit;
-}
-
 const absent: StoredRead = { kind: 'absent' };
 const corrupt: StoredRead = { kind: 'damaged' };
 const headerLength = 3;
@@ -62,7 +55,7 @@ export class RecordStore {
   /** The engine keys of records that were found damaged and have not been replaced since. */
   readonly #corruptKeys = new Set<string>();
 
-  constructor(deps: RecordStoreDependencies) {
+  constructor(deps: StoreDependencies) {
     this.#engine = deps.engine;
     this.#crc32 = deps.crc32;
     this.#env = deps.env;

@@ -12,18 +12,9 @@
 
 import { equalBytes } from '../../core/bytes.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
-import type { Env } from '../../env/env.ts';
-import type { StorageEngine } from '../engine.ts';
-import type { GroupCommit } from '../engines/group-commit.ts';
 import { number64, readNumber64 } from '../number64.ts';
-import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
-
-export interface TombstoneStoreDependencies {
-  readonly engine: StorageEngine;
-  readonly crc32: Crc32;
-  readonly env: Env;
-  readonly commit: GroupCommit;
-}
+import { openValue, sealValue } from '../value-envelope.ts';
+import type { StoreDependencies } from './store-dependencies.ts';
 
 /** One entry of the index. */
 export interface TombstoneEntry {
@@ -43,7 +34,7 @@ const entriesPerPage = 512;
 const payloadLength = 8 + digestLength;
 
 /** Opens the index. Throws EngineError. */
-export async function openTombstoneStore(deps: TombstoneStoreDependencies): Promise<TombstoneStore> {
+export async function openTombstoneStore(deps: Required<StoreDependencies>): Promise<TombstoneStore> {
   const collected = new Map<PartitionId, Collected>();
   const range = { from: Uint8Array.of(markPrefix), to: Uint8Array.of(markPrefix + 1) };
   for await (const [key, value] of deps.engine.entries(range)) {
@@ -69,11 +60,11 @@ const nothingCollected: Collected = { mark: 0, diedMicros: 0 };
 const unknown = Number.MAX_SAFE_INTEGER;
 
 export class TombstoneStore {
-  readonly #deps: TombstoneStoreDependencies;
+  readonly #deps: Required<StoreDependencies>;
   readonly #collected: Map<PartitionId, Collected>;
 
   /** Use `openTombstoneStore`. */
-  constructor(deps: TombstoneStoreDependencies, collected: Map<PartitionId, Collected>) {
+  constructor(deps: Required<StoreDependencies>, collected: Map<PartitionId, Collected>) {
     this.#deps = deps;
     this.#collected = collected;
   }

@@ -6,6 +6,7 @@
 import { closeSync, openSync, readSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { syncDirectory } from '../data-directory/directories.ts';
 import { entryAt, entryHead } from './value-entry.ts';
 import type { ValuePlace } from './value-place.ts';
 
@@ -119,8 +120,7 @@ export class ValueFiles {
     this.#sizes.set(file, 0);
     this.#current = { file, handle, offset: 0 };
     // The name of the file also has to survive a loss of power.
-    const folder = await open(this.#folder, 'r');
-    await folder.sync().finally(() => folder.close());
+    await syncDirectory(this.#folder);
     return this.#current;
   }
 

@@ -86,8 +86,7 @@ export class ReconfiguringCluster {
       env: this.env,
       log,
       layout,
-      identity,
-      promises: { highestRound: 0 },
+      store: { identity, promises: { highestRound: 0 } },
       peers: {
         link: (node) => ({
           connected: true,
@@ -99,8 +98,10 @@ export class ReconfiguringCluster {
         },
         isUp: (node) => node === id || this.#handshakeOf(node) !== undefined,
         recheck: () => {},
+        gossip: {
+          state: { set: (_, plan) => this.#plans.set(id, plan), get: (node) => this.#plans.get(node) },
+        },
       },
-      gossip: { set: (_, plan) => this.#plans.set(id, plan), get: (node) => this.#plans.get(node) },
       changePart: {
         get progress() {
           return progress();

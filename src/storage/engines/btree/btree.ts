@@ -12,9 +12,9 @@ import { mkdir, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { open, type RootDatabase } from 'lmdb';
 import { assert } from '../../../core/assert.ts';
+import { directorySizeBytes } from '../../data-directory/directories.ts';
 import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
 import { readDirectoryMark } from '../../data-directory/directory-marker.ts';
-import { directorySizeBytes } from '../../data-directory/directory-size.ts';
 import type {
   DirectoryMark,
   EngineOperation,

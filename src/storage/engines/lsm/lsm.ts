@@ -3,14 +3,15 @@
  * write is one append, so group commit gains the most from each fsync, and reads of recent data do not touch the disk.
  */
 
+import { existsSync } from 'node:fs';
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { compareBytes } from '../../../core/bytes.ts';
+import { Semaphore } from '../../../env/async.ts';
+import { directorySizeBytes } from '../../data-directory/directories.ts';
 import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
 import { readDirectoryMark } from '../../data-directory/directory-marker.ts';
-import { directorySizeBytes } from '../../data-directory/directory-size.ts';
-import { exists } from '../../data-directory/exists.ts';
 import { makeDirectory } from '../../data-directory/make-directory.ts';
 import { DeferredDeletion } from '../../deferred-deletion.ts';
 import type {
@@ -72,7 +73,7 @@ export async function openLsmEngine(
 ): Promise<StorageEngine> {
   const folder = join(options.path, 'values');
   const lsm = await openLevel(options, folder);
-  if (!(await exists(folder))) return lsm;
+  if (!existsSync(folder)) return lsm;
   try {
     return await withLargeValues(lsm, { folder, timers: options.timers, ...large });
   } catch (error) {
@@ -88,7 +89,7 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
   try {
     const folder = join(path, 'lsm');
     // Made before LevelDB, or a first start that was broken off would leave a directory like that of an earlier release.
-    if (!(await exists(folder))) makeDirectory(valueFolder);
+    if (!existsSync(folder)) makeDirectory(valueFolder);
     const { tailDropped } = await checkLsmFiles(folder, { tables: options.integrityCheck !== 'quick' });
     // LevelDB's own text log. It is renamed at every opening, and could grow without limit in between.
     await rm(join(folder, 'LOG.old'), { force: true });
@@ -119,8 +120,7 @@ class LsmEngine implements StorageEngine {
   readonly #folder: string;
   readonly #state: FailStop;
   readonly #deletion: DeferredDeletion | undefined;
-  /** The latest removals, the oldest first. The next one waits for the oldest. They never reject. */
-  readonly #removals: Promise<void>[] = [];
+  readonly #removals = new Semaphore(removalsMax);
 
   constructor(
     level: ClassicLevel<Uint8Array, Uint8Array>,
@@ -170,10 +170,7 @@ class LsmEngine implements StorageEngine {
 
   /** LevelDB removes the keys on a thread of its own, so the thread that serves clients stays free. */
   removeRange(range: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
-    const turn = this.#removals.length < removalsMax ? undefined : this.#removals.shift();
-    const removal = Promise.resolve(turn).then(() => this.#clear(range));
-    this.#removals.push(removal.catch(() => undefined));
-    return removal;
+    return this.#removals.run(() => this.#clear(range));
   }
 
   async #clear({ from, to }: Pick<KeyRange, 'from' | 'to'>): Promise<void> {

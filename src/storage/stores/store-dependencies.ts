@@ -1,0 +1,13 @@
+import type { Env } from '../../env/env.ts';
+import type { StorageEngine } from '../engine.ts';
+import type { GroupCommit } from '../engines/group-commit.ts';
+import type { Crc32 } from '../value-envelope.ts';
+
+/** What the stores of one data directory share. */
+export interface StoreDependencies {
+  readonly engine: StorageEngine;
+  readonly crc32: Crc32;
+  readonly env: Env;
+  /** All stores use one group commit, so that their writes share an fsync. A store that is used alone creates its own. */
+  readonly commit?: GroupCommit;
+}
