@@ -1,5 +1,6 @@
 import { beforeEach, expect, test } from 'vitest';
 import { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import { silentLogger } from '../observe/log.ts';
 import { FormatAgreement } from './format-agreement.ts';
 
 /** Formats whose storing has begun, with what ends it. */
@@ -38,19 +39,30 @@ beforeEach(() => {
   others = ['n2'];
   handshake = undefined;
   news = new Map();
-  agreement = new FormatAgreement({
-    identity,
-    reads: 3,
-    generation: 10,
-    others: () => others,
-    handshakeOf: (node) => (node === 'n2' ? handshake : undefined),
-    gossip: {
-      get: (node) => news.get(node),
-      set: (_, value) => news.set('n1', value),
+  agreement = new FormatAgreement(
+    {
+      log: silentLogger(),
+      identity,
+      layout: {
+        get others() {
+          return others.map((id) => ({ id }));
+        },
+      },
+      peers: {
+        processOf: (node) => (node === 'n2' ? handshake : undefined),
+        onViewChange: () => {},
+        recheck: () => {},
+      },
+      gossip: {
+        state: { get: (node) => news.get(node), set: (_, value) => void news.set('n1', value) },
+        onNews: () => {},
+      },
+      closing: { isFormatWanted: false, wantFormat: () => {}, onFormatWanted: () => {} },
+      onDemand: [],
     },
-    onRaised: () => {},
-    onFailed: (error) => expect.unreachable(String(error)),
-  });
+    { generation: 10, forcedFormat: 3 },
+  );
+  agreement.start();
 });
 
 function handshakeOf(fields: Partial<Hello>): Hello {

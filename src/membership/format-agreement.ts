@@ -2,6 +2,7 @@
  * This node's part in the agreement on storage formats (core/membership/storage-format.ts): what it announces, learns and stores.
  */
 
+import type { GossipState, MemberNews } from '../core/membership/gossip-state.ts';
 import {
   firstFormat,
   formatIn,
@@ -9,66 +10,94 @@ import {
   formatToHold,
   formatToWrite,
   type StorageFormats,
+  targetFormat,
   writtenIn,
 } from '../core/membership/storage-format.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import type { Logger } from '../observe/log.ts';
 import { formatOf, newestFormatOf } from '../peer-link/compatibility.ts';
+import { closedEpochsFormat } from '../storage/stores/identity-format.ts';
+import type { IdentityStore } from '../storage/stores/identity-store.ts';
+import type { FormatOnDemand } from './format-on-demand.ts';
 
 /** The entry of gossip. */
-export const formatEntry = 'storage-format';
+const formatEntry = 'storage-format';
 
 export interface FormatAgreementDependencies {
-  /** Where the formats are stored. */
-  readonly identity: {
-    readonly format: number;
-    readonly writtenFormat: number;
-    raiseFormat(format: number): Promise<void>;
-    noteWrittenFormat(format: number): Promise<void>;
-    onFormatStored(listener: (format: number) => void): void;
+  readonly log: Logger;
+  readonly layout: { readonly others: readonly { readonly id: string }[] };
+  readonly identity: Pick<
+    IdentityStore,
+    'format' | 'writtenFormat' | 'raiseFormat' | 'noteWrittenFormat' | 'onFormatStored'
+  >;
+  readonly peers: {
+    processOf(node: string): Hello | undefined;
+    onViewChange(listener: () => void): void;
+    recheck(): void;
   };
-  /** The newest format that this release can read and switch to. */
-  readonly reads: number;
-  /** The generation of this process, as in its greeting. */
-  readonly generation: number;
-  /** All other members, now. */
-  readonly others: () => readonly string[];
-  /** The greeting of a member's present process. `undefined`: the member is not up. */
-  readonly handshakeOf: (node: string) => Hello | undefined;
   readonly gossip: {
-    get(node: string, key: string): string | undefined;
-    set(key: string, value: string): void;
+    readonly state: Pick<GossipState, 'get' | 'set'>;
+    onNews(listener: (news: readonly MemberNews[]) => void): void;
   };
-  /** The format of the store was raised. From now on greetings mention it. */
-  readonly onRaised: (format: number) => void;
-  /** A format could not be stored: the disk has failed. */
-  readonly onFailed: (error: unknown) => void;
+  /** Vector clock compaction, which needs `closedEpochsFormat`. */
+  readonly closing: {
+    readonly isFormatWanted: boolean;
+    wantFormat(): void;
+    onFormatWanted(listener: () => void): void;
+  };
+  /** The formats that clients can need, oldest first. */
+  readonly onDemand: readonly FormatOnDemand[];
+}
+
+export interface FormatAgreementOptions {
+  /** The generation of this process, as in its handshake. */
+  readonly generation: number;
+  /** Makes the node switch to this format even if nothing needs it. Tests use it to simulate another release. */
+  readonly forcedFormat?: number | undefined;
 }
 
 export class FormatAgreement {
   readonly #deps: FormatAgreementDependencies;
-  /** Of this node's store, on the disk. */
+  readonly #options: FormatAgreementOptions;
+  /** The format that this node's store has on disk. */
   #stored: number;
 
-  constructor(dependencies: FormatAgreementDependencies) {
-    this.#deps = dependencies;
-    this.#stored = dependencies.identity.format;
-    // Other nodes may learn of a format only when it is on the disk. They rely on earlier releases refusing this directory.
-    dependencies.identity.onFormatStored((format) => {
+  constructor(deps: FormatAgreementDependencies, options: FormatAgreementOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#stored = deps.identity.format;
+  }
+
+  /** Announces this node's format, and reconsiders it after every event that may allow a switch. */
+  start(): void {
+    const { identity, peers, gossip, closing, onDemand } = this.#deps;
+    const consider = (): void => {
+      this.consider();
+      for (const format of onDemand) format.changed();
+    };
+    // Other nodes may learn of a format only when it is on disk, because they rely on older releases rejecting this directory.
+    identity.onFormatStored((format) => {
       this.#stored = format;
       this.#tell();
+      // The format may have come with a cluster map.
+      consider();
     });
     this.#tell();
+    gossip.onNews((news) => {
+      for (const { node, entries } of news)
+        if (entries.some(({ key }) => key === formatEntry)) this.#follow(node);
+      consider();
+    });
+    closing.onFormatWanted(consider);
+    for (const each of onDemand) each.follow({ consider, obstacles: () => this.#obstaclesTo(each.format) });
+    peers.onViewChange(consider);
+    // A node without peers never sees a change, so it decides now.
+    consider();
   }
 
   /** The newest format that may be written, because every member can read it and will remain able to. */
   get writable(): number {
     return Math.max(firstFormat, this.#deps.identity.writtenFormat);
-  }
-
-  /** The format of a node's store, according to its latest news. */
-  toldBy(node: string): number {
-    const news = this.#deps.gossip.get(node, formatEntry);
-    return Number(news?.split(' ')[0] ?? firstFormat);
   }
 
   /** A peer has greeted, and may talk to this node. What it sends may already be in its store's format. */
@@ -79,12 +108,13 @@ export class FormatAgreement {
 
   /** Raises the format if what is known about the other members now allows that. */
   consider(): void {
-    const { identity, reads, others, gossip } = this.#deps;
+    const { identity, layout } = this.#deps;
+    const reads = this.#target();
     // A store that began empty does not need to hear from everybody again, because a member may be unreachable.
-    const written = Math.max(...others().map((node) => writtenIn(gossip.get(node, formatEntry))));
+    const written = Math.max(...layout.others.map(({ id }) => writtenIn(this.#newsOf(id))));
     if (written > this.writable && written <= identity.format) this.#noteWritten(written);
     if (this.writable >= reads) return;
-    const formats = others().map((node) => this.#formatsOf(node));
+    const formats = layout.others.map(({ id }) => this.#formatsOf(id));
     const holds = formatToHold(this.#own, formats);
     if (holds > identity.format) this.#raise(holds);
     const writes = formatToWrite(this.#own, formats, this.writable);
@@ -92,34 +122,75 @@ export class FormatAgreement {
   }
 
   get #own(): StorageFormats {
-    return { reads: this.#deps.reads, holds: this.#deps.identity.format };
+    return { reads: this.#target(), holds: this.#deps.identity.format };
+  }
+
+  /** The newest format that this node is willing to switch to now. */
+  #target(): number {
+    const { identity, layout, closing, onDemand } = this.#deps;
+    const optional = [{ format: closedEpochsFormat, isWanted: closing.isFormatWanted }, ...onDemand];
+    const othersRead = layout.others.map(({ id }) => this.#readBy(id));
+    return this.#options.forcedFormat ?? targetFormat(identity.format, optional, othersRead);
+  }
+
+  /** Makes this node want every optional format that another member's store has. */
+  #follow(node: string): void {
+    const { closing, onDemand } = this.#deps;
+    const format = Number(this.#newsOf(node)?.split(' ')[0] ?? firstFormat);
+    if (format >= closedEpochsFormat) closing.wantFormat();
+    for (const each of onDemand) if (format >= each.format) each.taken();
+  }
+
+  /** Describes each member that prevents the switch to a format. */
+  #obstaclesTo(format: number): readonly string[] {
+    return this.#deps.layout.others.flatMap(({ id }) => {
+      const reads = this.#readBy(id);
+      if (reads === undefined) return [`${id} is not up`];
+      return reads >= format ? [] : [`${id} has an earlier release`];
+    });
+  }
+
+  #newsOf(node: string): string | undefined {
+    return this.#deps.gossip.state.get(node, formatEntry);
+  }
+
+  /** The newest format that a member reads, or `undefined` if the member is down. */
+  #readBy(node: string): number | undefined {
+    const handshake = this.#deps.peers.processOf(node);
+    return handshake && newestFormatOf(handshake);
   }
 
   /** `undefined`: the member is not up. */
   #formatsOf(node: string): StorageFormats | undefined {
-    const { handshakeOf, gossip } = this.#deps;
-    const handshake = handshakeOf(node);
+    const handshake = this.#deps.peers.processOf(node);
     if (handshake === undefined) return undefined;
     // A greeting may mention a format that has yet to be stored. Gossip does not.
-    const holds = formatIn(gossip.get(node, formatEntry), handshake.generation);
-    return { reads: newestFormatOf(handshake), holds };
+    return { reads: newestFormatOf(handshake), holds: formatIn(this.#newsOf(node), handshake.generation) };
   }
 
   #raise(format: number): void {
-    const { identity, onRaised, onFailed } = this.#deps;
-    identity.raiseFormat(format).catch(onFailed);
-    onRaised(format);
+    const { identity, log, peers } = this.#deps;
+    identity.raiseFormat(format).catch(this.#onFailed);
+    log.info(
+      { format },
+      `the store takes storage format ${format}: there is no way back to releases that cannot read it`,
+    );
+    peers.recheck();
   }
 
   #noteWritten(format: number): void {
-    const { identity, onFailed } = this.#deps;
-    identity.noteWrittenFormat(format).then(() => this.#tell(), onFailed);
+    this.#deps.identity.noteWrittenFormat(format).then(() => this.#tell(), this.#onFailed);
   }
 
+  readonly #onFailed = (error: unknown): void =>
+    this.#deps.log.error({ error }, 'the store could not note its storage format');
+
   #tell(): void {
-    const { reads, generation, gossip } = this.#deps;
     // A release that does not mention formats reads the first one only.
-    if (Math.max(reads, this.#stored) > firstFormat)
-      gossip.set(formatEntry, formatNews(this.#stored, generation, this.writable));
+    if (Math.max(this.#target(), this.#stored) <= firstFormat) return;
+    this.#deps.gossip.state.set(
+      formatEntry,
+      formatNews(this.#stored, this.#options.generation, this.writable),
+    );
   }
 }

@@ -22,6 +22,7 @@ import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Logger } from '../observe/log.ts';
 import { identify } from '../peer-link/identify.ts';
+import type { IdentityStore } from '../storage/stores/identity-store.ts';
 
 export interface PeerLocatorDependencies {
   readonly env: Env;
@@ -33,9 +34,9 @@ export interface PeerLocatorDependencies {
   /** Called for a node that responds at a known address, but is not a member. It may have a newer cluster map. */
   readonly onMismatch: (hello: Hello) => void;
   /** The replica id of the last store that this node has seen of a member. */
-  readonly lastStoreOf?: (node: string) => number | undefined;
+  readonly lastStoreOf: (node: string) => number | undefined;
   /** Keeps the addresses of moved members across restarts. */
-  readonly savedAddresses?: { readonly text: string | undefined; save(text: string): void };
+  readonly identity: Pick<IdentityStore, 'peerAddresses' | 'savePeerAddresses'>;
 }
 
 /** What this node knows about its peers now. */
@@ -73,8 +74,8 @@ export class PeerLocator {
     this.#view = view;
     this.#configured = new Map((config.founding ?? config).members.map((member) => [member.id, member]));
     this.#seeds = config.join;
-    const { layout, savedAddresses } = dependencies;
-    this.#saved = savedAddresses?.text ?? '{}';
+    const { layout, identity } = dependencies;
+    this.#saved = identity.peerAddresses ?? '{}';
     for (const [node, text] of Object.entries(JSON.parse(this.#saved) as Record<string, string>)) {
       const address = decodeAddress(text);
       if (address !== undefined && layout.isMember(node)) layout.relocate(node, address);
@@ -94,12 +95,16 @@ export class PeerLocator {
   /** The cluster map or an address has changed. */
   membersChanged(): void {
     if (!this.#isRunning) return;
-    const { layout, savedAddresses } = this.#deps;
+    const { layout, identity, log } = this.#deps;
     this.#mapped = new Map(membersOf(layout.map).map((member) => [member.id, member]));
     for (const node of this.#announced.keys()) if (!layout.isMember(node)) this.#announced.delete(node);
     const moved = [...layout.relocated].map(([node, address]) => [node, encodeAddress(address)]);
     const text = JSON.stringify(Object.fromEntries(moved));
-    if (text !== this.#saved) savedAddresses?.save(text);
+    // The store's own listeners report a failure and stop the node.
+    if (text !== this.#saved)
+      identity
+        .savePeerAddresses(text)
+        .catch((error) => log.debug({ error }, 'could not save the addresses of peers'));
     this.#saved = text;
     this.#searchAll();
   }
@@ -231,7 +236,7 @@ export class PeerLocator {
   #isOfOtherCluster(hello: Hello, own: Hello): boolean {
     const isEmpty = hello.openedAtMark === 0 && hello.mapNumber <= 1;
     if (hello.configuration === own.configuration || isEmpty) return false;
-    const known = this.#deps.lastStoreOf?.(hello.nodeId);
+    const known = this.#deps.lastStoreOf(hello.nodeId);
     return known !== undefined && known !== hello.replicaId && known !== hello.formerReplicaId;
   }
 

@@ -11,9 +11,9 @@ import type { Timer } from '../env/env.ts';
 import type { FrameStream, Listener } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Admit } from '../peer-link/hello.ts';
-import { PeerLink } from '../peer-link/peer-link.ts';
+import { PeerLink, type PeerLinkDependencies } from '../peer-link/peer-link.ts';
 import { PeerServer } from '../peer-link/peer-server.ts';
-import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
+import type { PeerCallHandlers, PeerServerDependencies } from '../peer-link/served-calls.ts';
 import { EngineError } from '../storage/engine.ts';
 import { addressEntry, NodeGossip, type NodeGossipDependencies } from './gossip/node-gossip.ts';
 import { Joining, type JoiningDependencies } from './joining.ts';
@@ -29,7 +29,7 @@ export interface PeersDependencies
   /** A digest of the configuration in greetings. */
   readonly layoutDigest: () => string;
   /** See `PeerServerDependencies`. */
-  readonly arrivedMs?: () => number;
+  readonly arrivedMs: () => number;
   /** Called for a peer whose cluster map is newer than this node's. */
   readonly onNewerMap: (node: NodeId) => void;
   /** A node that is not a member yet waits to be added. */
@@ -91,7 +91,7 @@ export class Peers {
     this.#locator = new PeerLocator(
       dependencies,
       {
-        processOf: (node) => (this.isUp(node as NodeId) ? this.link(node as NodeId).peer : undefined),
+        processOf: (node) => this.processOf(node),
         gossipedAddressOf: (node) => this.gossip.state.get(node, addressEntry),
       },
       config,
@@ -281,6 +281,11 @@ export class Peers {
     return this.#detector.isUp(node) && this.link(node).connected;
   }
 
+  /** The handshake of a member's current process, or `undefined` if the member is down. */
+  processOf(node: string): Hello | undefined {
+    return this.isUp(node as NodeId) ? this.link(node as NodeId).peer : undefined;
+  }
+
   /** `undefined`: the node has never answered a heartbeat, or is not sent any. */
   heartbeatAgoMs(node: NodeId): number | undefined {
     return this.#detector.heartbeatAgoMs(node);
@@ -382,11 +387,11 @@ export class Peers {
   }
 
   #serverOf(handlers: PeerCallHandlers, bytesInFlightMax: number): PeerServer {
-    const { env, arrivedMs, hello, layout, log, outdated, onMismatch } = this.#deps;
+    const { env, arrivedMs, hello, layout, log, onMismatch } = this.#deps;
     return new PeerServer(
       {
         env,
-        ...(arrivedMs !== undefined && { arrivedMs }),
+        arrivedMs,
         handlers,
         notServing: (call) => this.#notServing(call.needsJoined),
         storageFailure: (error) => (error instanceof EngineError ? error.code : undefined),
@@ -396,7 +401,7 @@ export class Peers {
         admit: this.#admit,
         layout,
         onNewerMap: (node) => this.#deps.onNewerMap(node as NodeId),
-        setBack: (caller) => outdated(caller) ?? this.#heartbeats.witness.setBack(caller),
+        checkStore: this.#heartbeats.checkStore,
         onMismatch,
         responding: (node) => this.#heartbeats.peer(node),
         onHandshake: (node) => this.#isThere(node as NodeId),
@@ -404,7 +409,7 @@ export class Peers {
           log.error({ peer: node }, `refused ${node || 'a caller'}: ${reason}`),
         onMalformed: ({ node, message }) =>
           log.error({ peer: node }, `cut off ${node ?? 'a caller'}: ${message}`),
-      },
+      } satisfies Required<PeerServerDependencies>,
       { bytesInFlightMax, replyBytesMax: this.#config.peers.frameBytesMax - envelopeBytes },
     );
   }
@@ -414,19 +419,19 @@ export class Peers {
     address: { readonly host: string; readonly port: number },
     channel: 'data' | 'background',
   ): PeerLink {
-    const { env, network, hello, layout, log, outdated } = this.#deps;
+    const { env, network, hello, layout, log } = this.#deps;
     const { peers } = this.#config;
     const onRejected = (reason: string): void => {
       log.error({ peer }, `${peer} and this node do not talk: ${reason}`);
     };
-    const dependencies = {
+    const dependencies: Required<PeerLinkDependencies> = {
       network,
       env,
       hello,
       layoutVersion: () => layout.version,
       onNewerMap: () => this.#deps.onNewerMap(peer as NodeId),
       onRejected,
-      setBack: (peer: Hello) => outdated(peer) ?? this.#heartbeats.witness.setBack(peer),
+      checkStore: this.#heartbeats.checkStore,
     };
     return new PeerLink(dependencies, {
       peer,

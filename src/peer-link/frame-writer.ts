@@ -4,10 +4,13 @@
  */
 
 import { assert } from '../core/assert.ts';
+import { utf8Bytes } from '../core/membership/gossip-message.ts';
 
 const varintType = 0;
 const fixed64Type = 1;
 const lengthType = 2;
+/** For ASCII texts up to this length, a loop is faster than a call out of JavaScript. */
+const shortTextBytes = 32;
 
 /** Writes a frame from its end to its start. Fields with the default of proto3 are left out. */
 export class FrameWriter {
@@ -46,6 +49,17 @@ export class FrameWriter {
     if (value.byteLength === 0) return;
     const end = this.at;
     this.content(value);
+    this.close(field, end);
+  }
+
+  text(field: number, value: string): void {
+    if (value === '') return;
+    const end = this.at;
+    const length = utf8Bytes(value);
+    this.at -= length;
+    if (length === value.length && length <= shortTextBytes) {
+      for (let i = 0; i < length; i++) this.#bytes[this.at + i] = value.charCodeAt(i);
+    } else this.#bytes.write(value, this.at, length);
     this.close(field, end);
   }
 
@@ -88,7 +102,7 @@ export class FrameWriter {
     this.at -= length;
     let at = this.at;
     let rest = value;
-    for (; rest >= 128; rest = Math.floor(rest / 128)) this.#bytes[at++] = (rest % 128) | 128;
+    for (; rest >= 128; rest = Math.floor(rest / 128)) this.#bytes[at++] = (rest & 127) | 128;
     this.#bytes[at] = rest;
   }
 }

@@ -1,11 +1,21 @@
 /**
- * The greeting at the beginning of every peer stream. Nodes that could damage each other's data refuse each other. The refusal
- * names the differences and on which side they are, so that a person can correct them without comparing files.
+ * The handshake that starts the data, background, control and gossip streams (`dialer.ts` and `acceptor.ts`). Nodes that could
+ * corrupt each other's data reject each other. A rejection names the differences, so that an operator doesn't have to compare files.
+ *
+ * Every channel runs the common checks in this file, and adds its own:
+ *
+ * - Data and background streams carry records, so both ends reject a store that is outdated or was rolled back. The acceptor also
+ *   admits only one process for each node ID, because two could assign the same dots.
+ * - Control streams run the same store checks at both ends. Only their replies order the caller to stop using its store, so that
+ *   this irreversible decision is made in one place.
+ * - Gossip carries no records, so it adds no checks. It also doesn't report mismatched callers, because the other channels do.
  */
 
-import type { FrameStream } from '../env/network.ts';
 import type { Hello, HelloReply } from '../gen/kindred/peer/v1/peer.ts';
 import { incompatibility } from './compatibility.ts';
+
+/** The default time limit for connecting and completing a handshake. */
+export const handshakeTimeoutMs = 3_000;
 
 /** The most differences that a refusal lists. The rest are counted. */
 const differencesShown = 5;
@@ -17,20 +27,12 @@ const depthMax = 32;
 /** Returns the reason to reject a member's handshake, or `undefined` to accept it. `own` is this node's handshake. */
 export type Admit = (hello: Hello, own: Hello) => string | undefined;
 
-/**
- * Why `self` must not talk to the node that sent `hello`. `undefined`: it may. `isMember` tells whether a node id is in the
- * configuration of `self`, and `stream` who is at its other end. `admit` decides about a member that has passed all other checks.
- */
+/** Returns the reason that `self` must reject the caller that sent `hello`, or `undefined` if the common checks pass. */
 export function rejectionOf(
-  hello: Hello | undefined,
+  hello: Hello,
   self: Hello,
   isMember: (nodeId: string) => boolean,
-  stream: Pick<FrameStream, 'impostor'>,
-  admit?: Admit,
 ): string | undefined {
-  if (hello === undefined) return 'the first frame has no hello';
-  const impostor = stream.impostor?.(hello.nodeId);
-  if (impostor !== undefined) return impostor;
   const caller = quoted(hello.nodeId);
   const incompatible = incompatibility(hello, self);
   if (incompatible !== undefined) return incompatible;
@@ -54,7 +56,17 @@ export function rejectionOf(
     );
     return `configurations differ: ${differences.join('; ')}`;
   }
-  return admit?.(hello, self);
+  return undefined;
+}
+
+/** Returns a function that is true the first time it sees a text, for up to `textsMax` texts. Retries then log a rejection only once. */
+export function firstOccurrences(textsMax: number): (text: string) => boolean {
+  const seen = new Set<string>();
+  return (text) => {
+    if (seen.has(text) || seen.size >= textsMax) return false;
+    seen.add(text);
+    return true;
+  };
 }
 
 /** The node that was dialled, and this node's own greeting. */

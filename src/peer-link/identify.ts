@@ -3,9 +3,8 @@
 import type { Timers } from '../env/env.ts';
 import type { Network } from '../env/network.ts';
 import { HeartbeatRequest, HeartbeatResponse, type Hello } from '../gen/kindred/peer/v1/peer.ts';
+import { handshakeTimeoutMs } from './hello.ts';
 import type { PeerAddress } from './peer-sockets.ts';
-
-const timeoutMs = 3_000;
 
 /**
  * Calls back once with the handshake of the node at the address, or with `undefined` if no node responds in time. The request is
@@ -29,7 +28,7 @@ export function identify(
     cancel();
     done(hello);
   };
-  const timer = timers.after(timeoutMs, () => end());
+  const timer = timers.after(handshakeTimeoutMs, () => end());
   stream.onFrame((frame) => end(helloIn(frame)));
   stream.onClose(() => end());
   stream.send(HeartbeatRequest.encode(HeartbeatRequest.fromPartial({})).finish());

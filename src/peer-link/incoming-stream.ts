@@ -6,12 +6,12 @@
 import { MalformedError } from '../core/binary.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
 import { SharedWait } from '../core/shared-wait.ts';
-import type { Timer } from '../env/env.ts';
 import type { FrameStream } from '../env/network.ts';
 import {
   ExchangeRequest,
   ExchangeResponse,
   type Hello,
+  type HelloReply,
   type ReplicaCall,
   ReplicaError_Kind,
   type ReplicaReply,
@@ -30,7 +30,7 @@ import type {
   PeerResponse,
   PeerServerCounters,
   PeerServerDependencies,
-  PeerServerOptions,
+  ServingLimits,
 } from './served-calls.ts';
 
 /** Refusals may make the waiting replies exceed `bytesInFlightMax`. A peer that causes this many times the limit is cut off. */
@@ -51,23 +51,23 @@ interface ReceivedFrame {
 }
 
 /** What a stream needs from its server. */
-export interface Owner {
-  sendHandshake(incoming: IncomingStream, hello: Hello | undefined): string | undefined;
-  closed(incoming: IncomingStream): void;
+export interface StreamOwner {
+  /** Checks the handshake in the first frame, and returns the reply. */
+  handshake(hello: Hello | undefined): HelloReply;
+  /** Called once, when the stream has ended or must be closed. */
+  closed(): void;
 }
 
 export class IncomingStream {
-  node: string | undefined;
-  /** Set when the greeting is accepted. */
-  hello: Hello | undefined;
+  /** Set when the handshake is accepted. */
+  caller: Hello | undefined;
   callsInFlight = 0;
   readonly #stream: FrameStream;
-  readonly #dependencies: PeerServerDependencies;
-  readonly #options: Required<PeerServerOptions>;
+  readonly #deps: PeerServerDependencies;
+  readonly #limits: ServingLimits;
   readonly #counters: PeerServerCounters;
-  readonly #owner: Owner;
+  readonly #owner: StreamOwner;
   readonly #onUnexpected: (error: unknown) => void;
-  readonly #helloTimer: Timer;
   #callBytesInFlight = 0;
   readonly #waiting = new SharedWait<{
     readonly id: number;
@@ -88,17 +88,16 @@ export class IncomingStream {
   constructor(
     stream: FrameStream,
     dependencies: PeerServerDependencies,
-    options: Required<PeerServerOptions>,
+    limits: ServingLimits,
     counters: PeerServerCounters,
-    owner: Owner,
+    owner: StreamOwner,
   ) {
     this.#stream = stream;
-    this.#dependencies = dependencies;
-    this.#options = options;
+    this.#deps = dependencies;
+    this.#limits = limits;
     this.#counters = counters;
     this.#owner = owner;
     this.#onUnexpected = (error) => dependencies.onUnexpected?.(error);
-    this.#helloTimer = dependencies.env.timers.after(options.helloTimeoutMs, () => this.close());
     stream.onFrame((frame) => this.#receive(frame));
     stream.onDrain(() => {
       this.#writable = true;
@@ -107,24 +106,17 @@ export class IncomingStream {
     stream.onClose(() => this.#end());
   }
 
-  impostor(id: string): string | undefined {
-    return this.#stream.impostor?.(id);
-  }
-
   close(): void {
-    if (this.#ended) return;
     this.#flush();
     this.#end();
-    this.#stream.close();
   }
 
   #end(): void {
     if (this.#ended) return;
     this.#ended = true;
-    this.#helloTimer.cancel();
     this.#replies = [];
     this.#replySizes = [];
-    this.#owner.closed(this);
+    this.#owner.closed();
   }
 
   #receive(bytes: Uint8Array): void {
@@ -137,15 +129,15 @@ export class IncomingStream {
       this.#cutOff(`a frame that does not decode: ${(error as Error).message}`);
       return;
     }
-    if (this.node === undefined) {
-      this.#greeted(request);
+    if (this.caller === undefined) {
+      this.#handshake(request);
       return;
     }
     if (request.hello !== undefined) {
-      this.#cutOff('a second greeting');
+      this.#cutOff('a second handshake');
       return;
     }
-    const { env, arrivedMs, layout } = this.#dependencies;
+    const { env, arrivedMs, layout } = this.#deps;
     const receivedMs = env.clock.monotonicMs();
     const frame: ReceivedFrame = {
       receivedMs,
@@ -165,18 +157,18 @@ export class IncomingStream {
   /** The caller has a newer map, which this node must get first. */
   #startLater(call: ReplicaCall, frame: ReceivedFrame): void {
     const { placedBy } = frame;
-    const { env, layout, onNewerMap } = this.#dependencies;
+    const { env, layout, onNewerMap } = this.#deps;
     const bytes = call.call === undefined ? 0 : callBytes(call.call);
     const held = this.#callBytesInFlight;
     if (
-      this.#awaitingMap >= this.#options.callsInFlightMax ||
-      (held > 0 && held + bytes > this.#options.bytesInFlightMax)
+      this.#awaitingMap >= this.#limits.callsInFlightMax ||
+      (held > 0 && held + bytes > this.#limits.bytesInFlightMax)
     ) {
       this.#counters.overloaded++;
       this.#reply(call.id, replicaError(ReplicaError_Kind.KIND_OVERLOADED, 'too many calls wait for a map'));
       return;
     }
-    if (placedBy > layout.newest) onNewerMap?.(this.node ?? '');
+    if (placedBy > layout.newest) onNewerMap?.(this.caller?.nodeId ?? '');
     this.#awaitingMap++;
     this.#callBytesInFlight += bytes;
     let isOver = false;
@@ -198,34 +190,25 @@ export class IncomingStream {
     }, this.#onUnexpected);
   }
 
-  #greeted({ hello, calls }: ExchangeRequest): void {
+  #handshake({ hello, calls }: ExchangeRequest): void {
     if (calls.length > 0) {
-      this.#cutOff('calls before its greeting was accepted');
+      this.#cutOff('calls before its handshake was accepted');
       return;
     }
-    const rejection = this.#owner.sendHandshake(this, hello);
-    const accepted = rejection === undefined && hello !== undefined;
-    const self = this.#dependencies.hello();
-    const response = { accepted, refusal: rejection ?? '', self, setBack: false, outdated: false };
-    this.#send(ExchangeResponse.encode({ replies: [], hello: response }).finish());
-    if (!accepted) {
-      this.close();
-      return;
-    }
-    this.#helloTimer.cancel();
-    this.node = hello.nodeId;
-    this.hello = hello;
+    const reply = this.#owner.handshake(hello);
+    this.#send(ExchangeResponse.encode({ replies: [], hello: reply }).finish());
+    if (reply.accepted) this.caller = hello;
+    else this.close();
   }
 
   #wrongLayout(id: number, theirs: number): void {
-    this.#counters.wrongLayout++;
-    const ours = this.#dependencies.layout.newest;
+    const ours = this.#deps.layout.newest;
     const message = `placed by layout ${theirs}, this node is at ${ours}`;
     this.#reply(id, replicaError(ReplicaError_Kind.KIND_WRONG_LAYOUT, message, ours));
   }
 
   #start({ id, timeoutMs, call }: ReplicaCall, { receivedMs, arrivedMs, placedBy }: ReceivedFrame): void {
-    if (call === undefined || this.#dependencies.handlers[call.$case] === undefined) {
+    if (call === undefined || this.#deps.handlers[call.$case] === undefined) {
       this.#reply(
         id,
         replicaError(ReplicaError_Kind.KIND_INVALID, 'a kind of call that this node does not know'),
@@ -235,7 +218,7 @@ export class IncomingStream {
     // If the caller has given up, another node may have made the write by now, and it must not count twice. Merging late is harmless.
     const isMade = peerCalls[call.$case].needsJoined;
     const deadlineMs = (isMade ? arrivedMs : receivedMs) + timeoutMs;
-    const { env, handlers } = this.#dependencies;
+    const { env, handlers } = this.#deps;
     // Earlier calls in the same frame may have taken long.
     if (timeoutMs === 0 || env.clock.monotonicMs() >= deadlineMs) {
       this.#counters.expired++;
@@ -245,9 +228,9 @@ export class IncomingStream {
     const bytes = callBytes(call);
     const held = this.#callBytesInFlight + this.#replyBytesWaiting;
     if (
-      this.callsInFlight >= this.#options.callsInFlightMax ||
+      this.callsInFlight >= this.#limits.callsInFlightMax ||
       // A single call may exceed the limit, or it could never be carried out.
-      (held > 0 && held + bytes > this.#options.bytesInFlightMax) ||
+      (held > 0 && held + bytes > this.#limits.bytesInFlightMax) ||
       // Rare path, safe: nothing was begun, and the peer is told so.
       env.rarePath('replica-overloaded')
     ) {
@@ -256,7 +239,7 @@ export class IncomingStream {
       this.#reply(id, replicaError(ReplicaError_Kind.KIND_OVERLOADED, message));
       return;
     }
-    const rejection = this.#dependencies.notServing?.(peerCalls[call.$case]);
+    const rejection = this.#deps.notServing?.(peerCalls[call.$case]);
     if (rejection !== undefined) {
       this.#reply(id, replicaError(ReplicaError_Kind.KIND_OVERLOADED, rejection));
       return;
@@ -266,7 +249,7 @@ export class IncomingStream {
     const handler = handlers[call.$case] as PeerCallHandler<CallBody['value'], PeerResponse>;
     let response: PeerResponse | Promise<PeerResponse>;
     try {
-      response = handler(call.value, { node: this.node ?? '', deadlineMs, placedBy });
+      response = handler(call.value, { node: this.caller?.nodeId ?? '', deadlineMs, placedBy });
     } catch (error) {
       response = this.#failed(error);
     }
@@ -290,11 +273,11 @@ export class IncomingStream {
   }
 
   #failed(error: unknown): ReplyBody {
-    const code = this.#dependencies.storageFailure?.(error);
+    const code = this.#deps.storageFailure?.(error);
     if (code !== undefined) return replicaError(ReplicaError_Kind.KIND_STORAGE_FAILED, code);
     if (error instanceof MalformedError) return replicaError(ReplicaError_Kind.KIND_INVALID, error.message);
     if (error instanceof WrongLayoutError) {
-      const { newest } = this.#dependencies.layout;
+      const { newest } = this.#deps.layout;
       return replicaError(ReplicaError_Kind.KIND_WRONG_LAYOUT, 'the map has changed meanwhile', newest);
     }
     this.#onUnexpected(error);
@@ -311,13 +294,13 @@ export class IncomingStream {
     let bytes = replyBytes(reply);
     const waiting = this.#replyBytesWaiting;
     // A frame above the network's limit would break the stream, and every other call under way on it would be lost.
-    if (bytes > this.#options.replyBytesMax) {
-      const message = `the answer has ${bytes} bytes, a peer is sent at most ${this.#options.replyBytesMax}`;
+    if (bytes > this.#limits.replyBytesMax) {
+      const message = `the answer has ${bytes} bytes, a peer is sent at most ${this.#limits.replyBytesMax}`;
       reply = replicaError(ReplicaError_Kind.KIND_INVALID, message);
       bytes = replyBytes(reply);
     }
     // Small calls can ask for large records. Only a read may be refused after it was carried out, because it changed nothing.
-    if (reply.$case === 'stored' && waiting > 0 && waiting + bytes > this.#options.bytesInFlightMax) {
+    if (reply.$case === 'stored' && waiting > 0 && waiting + bytes > this.#limits.bytesInFlightMax) {
       this.#counters.overloaded++;
       reply = replicaError(
         ReplicaError_Kind.KIND_OVERLOADED,
@@ -328,13 +311,13 @@ export class IncomingStream {
     this.#replies.push({ id, reply });
     this.#replySizes.push(bytes);
     this.#replyBytesWaiting += bytes;
-    if (this.#replyBytesWaiting > this.#options.bytesInFlightMax * hardBoundFactor) {
+    if (this.#replyBytesWaiting > this.#limits.bytesInFlightMax * hardBoundFactor) {
       this.#cutOff(`calls without taking the replies: ${this.#replyBytesWaiting} bytes wait`);
       return;
     }
     if (this.#flushPlanned || !this.#writable) return;
     this.#flushPlanned = true;
-    this.#dependencies.env.timers.endOfTick(() => {
+    this.#deps.env.timers.endOfTick(() => {
       this.#flushPlanned = false;
       this.#flush();
     });
@@ -350,12 +333,12 @@ export class IncomingStream {
       let frameBytes = 0;
       while (
         taken < replies.length &&
-        (taken === from || frameBytes + sizes[taken]! <= this.#options.frameBytesMax)
+        (taken === from || frameBytes + sizes[taken]! <= this.#limits.frameBytesMax)
       ) {
         frameBytes += sizes[taken]!;
         taken++;
         // Rare path, safe: replies are matched by id, whatever frame they are in.
-        if (this.#dependencies.env.rarePath('peer-replies-cut-short')) break;
+        if (this.#deps.env.rarePath('peer-replies-cut-short')) break;
       }
       this.#replyBytesWaiting -= frameBytes;
       this.#send(
@@ -373,8 +356,7 @@ export class IncomingStream {
 
   #cutOff(what: string): void {
     this.#counters.malformedFrames++;
-    this.#dependencies.onMalformed?.({ node: this.node, message: `sent ${what}` });
+    this.#deps.onMalformed?.({ node: this.caller?.nodeId, message: `sent ${what}` });
     this.#end();
-    this.#stream.close();
   }
 }

@@ -88,6 +88,20 @@ interface ReplyNames {
   followChanges: 'followedChanges';
 }
 
+/** The calls that every release serves. New calls don't belong in this list. */
+export type OriginalCallName =
+  | 'read'
+  | 'merge'
+  | 'forwarded'
+  | 'find'
+  | 'keepHint'
+  | 'readTree'
+  | 'listLeaf'
+  | 'endComparison';
+
+/** The calls whose handlers may delay a reply until a shared disk batch is written (`PeerResponse`). */
+export type BatchedCallName = 'merge' | 'askOwner' | 'leadKey';
+
 /** The message that a peer returns for a call. */
 export type ReplyTo<Name extends CallName> = Extract<
   ReplyBody,
@@ -196,7 +210,7 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
       frame.fixed(4, targetMark);
       frame.bytes(3, record);
       frame.bytes(2, key);
-      frame.bytes(1, new TextEncoder().encode(target));
+      frame.text(1, target);
     },
     reply: { name: 'hintKept', field: 7, bytesMax: () => 0, write: encodedBy(HintKept) },
     background: false,
@@ -362,7 +376,7 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
       bytesMax: ({ result, leader }) => result.byteLength + leader.length * 3 + 16,
       write: (frame, { led, result, leader, round }) => {
         frame.fixed(4, round);
-        if (leader !== '') frame.bytes(3, new TextEncoder().encode(leader));
+        frame.text(3, leader);
         frame.bytes(2, result);
         frame.flag(1, led);
       },

@@ -9,10 +9,19 @@ import { assert } from '../core/assert.ts';
 import { LatencyWindow } from '../core/coordinator/latency-window.ts';
 import { PeerSilence } from '../core/membership/peer-silence.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
+import { Backoff } from '../env/backoff.ts';
 import type { Env, Timer } from '../env/env.ts';
-import type { FrameStream } from '../env/network.ts';
-import { ExchangeResponse, type Hello, type ReplicaReply } from '../gen/kindred/peer/v1/peer.ts';
+import {
+  ExchangeRequest,
+  ExchangeResponse,
+  type Hello,
+  type ReplicaReply,
+} from '../gen/kindred/peer/v1/peer.ts';
 import { encodeCalls } from './call-frames.ts';
+import { incompatibility } from './compatibility.ts';
+import { Dialer, type DialerDependencies, type Disconnect, type DisconnectReason } from './dialer.ts';
+import { firstOccurrences } from './hello.ts';
+import { linkDefaults, type PeerLinkOptions } from './link-options.ts';
 import {
   type CallBody,
   type CallOutcome,
@@ -21,15 +30,28 @@ import {
   type NotSentReason,
   peerCalls,
 } from './peer-calls.ts';
-import {
-  type DisconnectReason,
-  type LinkCounters,
-  linkDefaults,
-  newLinkCounters,
-  PeerConnection,
-  type PeerConnectionDependencies,
-  type PeerLinkOptions,
-} from './peer-connection.ts';
+
+export interface PeerLinkDependencies extends DialerDependencies {
+  /** Returns the version of the cluster map by which this node places keys. */
+  readonly layoutVersion: () => number;
+  /** Called whenever the peer reports a newer cluster map than this node's. */
+  readonly onNewerMap?: (version: number) => void;
+  /** Called once for each distinct reason that one of the two nodes rejects the other. */
+  readonly onRejected?: (reason: string) => void;
+  /** Returns the reason to reject the peer's store, if it is outdated or was rolled back. */
+  readonly checkStore?: (peer: Hello) => string | undefined;
+}
+
+type LinkCounter =
+  | 'connects'
+  | 'disconnects'
+  | 'rejections'
+  | 'framesSent'
+  | 'framesReceived'
+  | 'malformedFrames'
+  | 'callsSent'
+  | 'timedOut'
+  | 'unknownReplies';
 
 /** Whether calls can be sent. */
 export type LinkState =
@@ -59,17 +81,28 @@ const timeoutMsMax = 0xffff_ffff;
 
 /** Calls to one peer. */
 export class PeerLink {
+  /** Totals since the link was created. `unknownReplies` counts replies to calls that had already ended or never existed. */
+  readonly counters: Record<LinkCounter, number> = {
+    connects: 0,
+    disconnects: 0,
+    rejections: 0,
+    framesSent: 0,
+    framesReceived: 0,
+    malformedFrames: 0,
+    callsSent: 0,
+    timedOut: 0,
+    unknownReplies: 0,
+  };
+  readonly #deps: PeerLinkDependencies;
   readonly #env: Env;
-  readonly #layoutVersion: () => number;
-  readonly #options: Required<PeerLinkOptions>;
-  readonly #connection: PeerConnection;
+  readonly #options: PeerLinkOptions & typeof linkDefaults;
+  readonly #dialer: Dialer<ExchangeResponse>;
   readonly #latency = new LatencyWindow();
   readonly #stateListeners: ((state: LinkState) => void)[] = [];
-  readonly #counters: LinkCounters = newLinkCounters();
-  /** Open and greeted. `undefined`: there is no connection. */
-  #stream: FrameStream | undefined;
-  /** Whether the stream takes another frame. */
-  #writable = false;
+  readonly #isNewRejection = firstOccurrences(100);
+  #dialedMs = 0;
+  /** How long the last successful attempt took to connect and complete the handshake. */
+  #handshakeMs: number | undefined;
   /** The calls that are queued or sent, by id, the oldest first. */
   readonly #calls = new RenewedMap<number, Call>();
   #queue: Call[] = [];
@@ -84,44 +117,50 @@ export class PeerLink {
   /** No deadline comes before this. */
   #earliestDeadlineMs = Number.POSITIVE_INFINITY;
 
-  constructor(dependencies: PeerConnectionDependencies, options: PeerLinkOptions) {
-    this.#env = dependencies.env;
-    this.#layoutVersion = dependencies.layoutVersion;
+  constructor(deps: PeerLinkDependencies, options: PeerLinkOptions) {
+    this.#deps = deps;
+    this.#env = deps.env;
     this.#options = { ...linkDefaults, ...options };
-    this.#silence = new PeerSilence(this.#options.silentMsMax);
-    const events = {
-      dialled: (stream: FrameStream) => stream.onFrame((frame) => this.#receive(stream, frame)),
-      opened: (peer: Hello, stream: FrameStream) => {
-        this.#stream = stream;
-        this.#writable = true;
-        this.#tell({ kind: 'connected', peer });
+    const { silentMsMax, backoffMsMin, backoffMsMax } = this.#options;
+    this.#silence = new PeerSilence(silentMsMax);
+    const backoff = new Backoff(deps.env, { msMin: backoffMsMin, msMax: backoffMsMax });
+    this.#dialer = new Dialer(
+      deps,
+      { ...this.#options, backoff },
+      {
+        firstFrame: (hello) => {
+          this.#dialedMs = this.#env.clock.monotonicMs();
+          return ExchangeRequest.encode({ layoutVersion: deps.layoutVersion(), calls: [], hello }).finish();
+        },
+        decode: (frame) => this.#decode(frame),
+        check: (peer) => deps.checkStore?.(peer),
+        opened: (peer) => this.#connected(peer),
+        received: ({ hello, replies }) => {
+          if (hello === undefined) this.#end(replies);
+          else this.#dialer.malformed('a second handshake response');
+        },
+        drained: () => this.#flush(),
+        ended: (disconnect) => this.#disconnected(disconnect),
       },
-      writable: () => {
-        this.#writable = true;
-        this.#flush();
-      },
-      ended: (reason: DisconnectReason, message: string) => this.#disconnected(reason, message),
-    };
-    this.#connection = new PeerConnection(dependencies, this.#options, events, this.#counters);
+    );
   }
 
   /** Begins to connect, and goes on trying until `close`. */
   start(): void {
-    this.#connection.start();
+    this.#dialer.start();
   }
 
   /** Ends the link. At the end of this tick, queued calls end as `not-sent` and sent calls as `lost`. */
   close(): void {
-    const { state } = this.#connection;
-    if (state === 'closed') return;
-    this.#connection.close();
-    this.#stream = undefined;
-    this.#writable = false;
+    if (this.#dialer.isClosed) return;
+    const wasConnected = this.connected;
+    this.#dialer.close();
     this.#deadlineTimer?.cancel();
     this.#deadlineTimer = undefined;
     this.#env.timers.endOfTick(() => this.#endAll('closed', 'closed'));
-    if (state === 'open')
-      this.#tell({ kind: 'disconnected', reason: 'closed', message: 'closed by this node' });
+    if (!wasConnected) return;
+    this.counters.disconnects++;
+    this.#tell({ kind: 'disconnected', reason: 'closed', message: 'closed by this node' });
   }
 
   /**
@@ -129,22 +168,23 @@ export class PeerLink {
    * connected.
    */
   redial(): void {
-    this.#connection.redial();
+    this.#dialer.redial();
   }
 
-  /** See `PeerConnection.recheck`. */
+  /** Disconnects if a change of this node's handshake has made the peer incompatible. */
   recheck(): void {
-    this.#connection.recheck();
+    const rejection = this.peer && incompatibility(this.peer, this.#deps.hello());
+    if (rejection !== undefined) this.#dialer.disconnect({ reason: 'refused', message: rejection });
   }
 
   /** Whether calls can be sent now. */
   get connected(): boolean {
-    return this.#stream !== undefined;
+    return this.#dialer.peer !== undefined;
   }
 
   /** The process that answered at the last connection, while connected. */
   get peer(): Hello | undefined {
-    return this.#connection.peer;
+    return this.#dialer.peer;
   }
 
   /** Calls queued or waiting for their reply. */
@@ -157,17 +197,12 @@ export class PeerLink {
    * connection.
    */
   get latencyMs(): number | undefined {
-    return this.#latency.smoothedMs ?? this.#connection.handshakeMs;
+    return this.#latency.smoothedMs ?? this.#handshakeMs;
   }
 
   /** The milliseconds that 95 % of the recent reads did not exceed. Used for hedging. `undefined`: too few are known. */
   get latencyMsP95(): number | undefined {
     return this.#latency.percentile(0.95, this.#env.clock.monotonicMs());
-  }
-
-  /** What the link has done since it was made. */
-  get counters(): Readonly<LinkCounters> {
-    return { ...this.#counters };
   }
 
   /** Called on every change between connected and not. */
@@ -186,7 +221,7 @@ export class PeerLink {
     body: CallBody,
     timeoutMs: number,
     callback: (outcome: CallOutcome) => void,
-    placedBy: number = this.#layoutVersion(),
+    placedBy: number = this.#deps.layoutVersion(),
   ): void {
     assert(timeoutMs >= 0, 'a call has a timeout in milliseconds');
     assert(
@@ -196,7 +231,6 @@ export class PeerLink {
     const bytes = callBytes(body);
     const rejection = this.#rejectionOf(bytes);
     if (rejection !== undefined) {
-      this.#counters.notSent++;
       this.#fail(callback, { kind: 'not-sent', reason: rejection });
       return;
     }
@@ -224,7 +258,7 @@ export class PeerLink {
   }
 
   #rejectionOf(bytes: number): NotSentReason | undefined {
-    if (this.#stream === undefined) return this.#connection.state === 'closed' ? 'closed' : 'not-connected';
+    if (!this.connected) return this.#dialer.isClosed ? 'closed' : 'not-connected';
     if (bytes > this.#options.callBytesMax) return 'too-large';
     if (this.#calls.size >= this.#options.callsInFlightMax) return 'queue-full';
     // A single call may exceed the limit, or it could never be sent.
@@ -246,7 +280,7 @@ export class PeerLink {
   // ---- Sending
 
   #planFlush(): void {
-    if (this.#flushPlanned || !this.#writable) return;
+    if (this.#flushPlanned || !this.#dialer.isWritable) return;
     this.#flushPlanned = true;
     const flush = (): void => {
       this.#flushPlanned = false;
@@ -260,12 +294,12 @@ export class PeerLink {
   }
 
   #flush(): void {
-    const stream = this.#stream;
-    if (stream === undefined || !this.#writable) return;
+    const dialer = this.#dialer;
+    if (!this.connected || !dialer.isWritable) return;
     const queue = this.#queue;
     const nowMs = this.#env.clock.monotonicMs();
     let taken = 0;
-    while (this.#writable && taken < queue.length) {
+    while (dialer.isWritable && taken < queue.length) {
       const calls: Call[] = [];
       let frameBytes = 0;
       let placedBy = 0;
@@ -285,40 +319,24 @@ export class PeerLink {
       }
       if (calls.length === 0) break;
       this.#queuedBytes -= frameBytes;
-      this.#counters.callsSent += calls.length;
+      this.counters.callsSent += calls.length;
       this.#silence.sent(nowMs);
       const frame = encodeCalls(placedBy, calls);
       for (const call of calls) call.call = undefined;
-      this.#counters.framesSent++;
-      this.#counters.bytesSent += frame.byteLength;
-      this.#writable = stream.send(frame);
+      this.counters.framesSent++;
+      dialer.send(frame);
     }
     this.#queue = taken === queue.length ? [] : queue.slice(taken);
   }
 
   // ---- Receiving
 
-  #receive(stream: FrameStream, frame: Uint8Array): void {
-    if (stream !== this.#stream) {
-      this.#connection.answered(stream, frame);
-      return;
-    }
-    this.#counters.framesReceived++;
-    this.#counters.bytesReceived += frame.byteLength;
-    let response: ExchangeResponse;
-    try {
-      response = ExchangeResponse.decode(frame);
-    } catch (error) {
-      this.#cutOff(`a frame that does not decode: ${(error as Error).message}`);
-      return;
-    }
-    if (response.hello === undefined) this.#end(response.replies);
-    else this.#cutOff('a second answer to the greeting');
-  }
-
-  #cutOff(what: string): void {
-    this.#counters.malformedFrames++;
-    this.#connection.giveUp('malformed', `sent ${what}`);
+  #decode(frame: Uint8Array): ExchangeResponse {
+    this.counters.framesReceived++;
+    const response = ExchangeResponse.decode(frame);
+    if (response.hello !== undefined && response.replies.length > 0)
+      throw new Error('a handshake response contains replies');
+    return response;
   }
 
   /** Ends the calls that were answered. */
@@ -328,20 +346,18 @@ export class PeerLink {
     for (const { id, reply } of replies) {
       const call = this.#calls.get(id);
       if (call?.state !== 'sent') {
-        this.#counters.unknownReplies++;
+        this.counters.unknownReplies++;
         continue;
       }
       this.#calls.delete(id);
       call.state = 'ended';
       if (reply === undefined) {
         // This release does not know the kind of reply. The peer did something, but nobody can tell what.
-        this.#counters.lost++;
         call.callback({ kind: 'lost', reason: 'malformed' });
         continue;
       }
-      this.#counters.replies++;
       if (call.isRead) this.#latency.add(nowMs - call.startedMs, nowMs);
-      if (reply.$case === 'error') this.#connection.mapTold(reply.value.layoutVersion);
+      if (reply.$case === 'error') this.#noteMapVersion(reply.value.layoutVersion);
       call.callback({ kind: 'reply', reply });
     }
   }
@@ -383,14 +399,14 @@ export class PeerLink {
     });
     // Otherwise ended calls would pile up behind a stream that takes nothing.
     if (dequeued) this.#queue = this.#queue.filter((call) => call.state === 'queued');
-    this.#counters.timedOut += expired.length;
+    this.counters.timedOut += expired.length;
     expired.forEach((call, index) => {
       call.callback({ kind: 'timed-out', sent: sent[index] === true });
     });
   }
 
   #giveUpSilent(): void {
-    if (this.#stream === undefined) return;
+    if (!this.connected) return;
     const nowMs = this.#env.clock.monotonicMs();
     const stoodStill = nowMs - this.#watchedMs > this.#options.deadlineStepMs + standstillMs;
     const verdict = this.#silence.check(nowMs, { isAwaited: this.#calls.size > 0, stoodStill });
@@ -399,19 +415,39 @@ export class PeerLink {
       // The result does not matter, because any answer ends the silence.
       this.call({ $case: 'find', value: nothing }, this.#options.silentMsMax, () => {});
     } else if (verdict.kind === 'silent') {
-      this.#connection.giveUp('silent', `has answered nothing for ${Math.round(verdict.silentMs)} ms`);
+      const message = `${this.#dialer.address} has answered nothing for ${Math.round(verdict.silentMs)} ms`;
+      this.#dialer.disconnect({ reason: 'silent', message });
     }
   }
 
-  // ---- Ending
+  // ---- Connecting and disconnecting
 
-  #disconnected(reason: DisconnectReason, message: string): void {
-    this.#stream = undefined;
-    this.#writable = false;
+  #connected(peer: Hello): void {
+    this.#handshakeMs = this.#env.clock.monotonicMs() - this.#dialedMs;
+    this.counters.connects++;
+    this.#tell({ kind: 'connected', peer });
+    this.#noteMapVersion(peer.mapNumber);
+  }
+
+  #disconnected({ reason, message, reply }: Disconnect): void {
+    this.counters.disconnects++;
+    if (reason === 'malformed') this.counters.malformedFrames++;
+    if (reason === 'refused') {
+      this.counters.rejections++;
+      if (this.#isNewRejection(message)) this.#deps.onRejected?.(message);
+    }
     this.#silence.heard(this.#env.clock.monotonicMs(), false);
     // The state changes first, because a coordinator that learns of a lost call must not choose this peer again.
     this.#tell({ kind: 'disconnected', reason, message });
     this.#endAll('not-connected', reason === 'malformed' ? 'malformed' : 'reset');
+    // The peer may have rejected this node because a newer map doesn't list it.
+    const peer = reply?.self;
+    if (peer !== undefined && peer.clusterId === this.#deps.hello().clusterId)
+      this.#noteMapVersion(peer.mapNumber);
+  }
+
+  #noteMapVersion(version: number): void {
+    if (version > this.#deps.layoutVersion()) this.#deps.onNewerMap?.(version);
   }
 
   #endAll(notSent: NotSentReason, lost: LostReason): void {
@@ -420,17 +456,11 @@ export class PeerLink {
     this.#queue = [];
     this.#queuedBytes = 0;
     this.#earliestDeadlineMs = Number.POSITIVE_INFINITY;
-    const wasQueued = calls.map((call) => call.state === 'queued');
-    for (const call of calls) call.state = 'ended';
-    calls.forEach((call, index) => {
-      if (wasQueued[index] === true) {
-        this.#counters.notSent++;
-        call.callback({ kind: 'not-sent', reason: notSent });
-      } else {
-        this.#counters.lost++;
-        call.callback({ kind: 'lost', reason: lost });
-      }
-    });
+    for (const call of calls) {
+      const wasQueued = call.state === 'queued';
+      call.state = 'ended';
+      call.callback(wasQueued ? { kind: 'not-sent', reason: notSent } : { kind: 'lost', reason: lost });
+    }
   }
 
   #tell(state: LinkState): void {

@@ -1,90 +1,141 @@
-/** The incoming side of all links. It greets peers, and has their calls answered (`incoming-stream.ts`). */
+/**
+ * The accepting side of the data and background channels. `incoming-stream.ts` serves the calls on each stream.
+ *
+ * A node has one stream to a server. A second stream replaces the first, which is left over from a broken connection or from the
+ * process before a restart.
+ */
 
+import { isSameProcess, startedBefore } from '../core/membership/store-process.ts';
 import type { FrameStream } from '../env/network.ts';
+import type { Hello, HelloReply } from '../gen/kindred/peer/v1/peer.ts';
+import { Acceptor, type Rejection } from './acceptor.ts';
 import { incompatibility } from './compatibility.ts';
+import { firstOccurrences } from './hello.ts';
 import { IncomingStream } from './incoming-stream.ts';
-import { KnownPeers } from './known-peers.ts';
-import type { PeerServerCounters, PeerServerDependencies, PeerServerOptions } from './served-calls.ts';
+import type {
+  PeerServerCounters,
+  PeerServerDependencies,
+  PeerServerOptions,
+  ServingLimits,
+} from './served-calls.ts';
 
-/** Accepts the data streams of peers. */
 export class PeerServer {
-  readonly #dependencies: PeerServerDependencies;
-  readonly #options: Required<PeerServerOptions>;
-  readonly #streams = new Set<IncomingStream>();
-  readonly #peers: KnownPeers<IncomingStream>;
-  readonly #counters: PeerServerCounters = {
+  readonly counters: PeerServerCounters = {
     accepted: 0,
-    refused: 0,
     superseded: 0,
     framesReceived: 0,
     framesSent: 0,
     calls: 0,
     overloaded: 0,
     expired: 0,
-    wrongLayout: 0,
     malformedFrames: 0,
   };
+  readonly #deps: PeerServerDependencies;
+  readonly #limits: ServingLimits;
+  readonly #acceptor: Acceptor;
+  /** The streams that have completed the handshake, by node ID. */
+  readonly #byNode = new Map<string, IncomingStream>();
+  /** For each node, the process that was replaced by the one that responds at the node's address. */
+  readonly #displaced = new Map<string, Hello>();
+  readonly #isNewRejection = firstOccurrences(1_000);
 
-  constructor(dependencies: PeerServerDependencies, options: PeerServerOptions = {}) {
-    this.#dependencies = dependencies;
-    this.#peers = new KnownPeers(dependencies, this.#counters);
-    this.#options = {
+  constructor(deps: PeerServerDependencies, options: PeerServerOptions = {}) {
+    this.#deps = deps;
+    this.#acceptor = new Acceptor(deps, options);
+    this.#limits = {
       callsInFlightMax: 16_384,
       bytesInFlightMax: 64 * 1024 * 1024,
       frameBytesMax: 256 * 1024,
       replyBytesMax: 12 * 1024 * 1024,
-      helloTimeoutMs: 3_000,
-      streamsMax: 4_096,
       ...options,
     };
   }
 
-  get counters(): Readonly<PeerServerCounters> {
-    return this.#counters;
-  }
-
-  /** Calls under way, of all peers. */
+  /** The number of calls in flight from all peers. */
   get callsInFlight(): number {
     let calls = 0;
-    for (const stream of this.#streams) calls += stream.callsInFlight;
+    for (const incoming of this.#byNode.values()) calls += incoming.callsInFlight;
     return calls;
   }
 
-  /** Takes a `data` stream that the network accepted. */
+  /** Serves a `data` or `background` stream. */
   accept(stream: FrameStream): void {
-    if (this.#streams.size >= this.#options.streamsMax) {
-      stream.close();
-      return;
-    }
-    this.#streams.add(
-      new IncomingStream(stream, this.#dependencies, this.#options, this.#counters, {
-        sendHandshake: (incoming, hello) => this.#peers.sendHandshake(incoming, hello),
-        closed: (incoming) => {
-          this.#streams.delete(incoming);
-          this.#peers.closed(incoming);
-        },
-      }),
-    );
+    if (!this.#acceptor.accept(stream)) return;
+    const incoming: IncomingStream = new IncomingStream(stream, this.#deps, this.#limits, this.counters, {
+      handshake: (hello) => this.#handshake(stream, incoming, hello),
+      closed: () => {
+        this.#acceptor.close(stream);
+        const node = incoming.caller?.nodeId;
+        if (node !== undefined && this.#byNode.get(node) === incoming) this.#byNode.delete(node);
+      },
+    });
   }
 
-  /** This node's greeting or the members have changed. Cuts off peers that must not talk to it any more. */
+  /** Disconnects the peers that this node must reject after a change of its handshake or of the members. */
   recheck(): void {
-    const own = this.#dependencies.hello();
-    for (const stream of [...this.#streams]) {
-      const { hello } = stream;
-      if (hello === undefined) continue;
-      const { isMember, admit } = this.#dependencies;
+    const { hello, isMember, admit } = this.#deps;
+    const own = hello();
+    for (const incoming of [...this.#byNode.values()]) {
+      const { caller } = incoming;
+      if (caller === undefined) continue;
       if (
-        incompatibility(hello, own) !== undefined ||
-        !isMember(hello.nodeId) ||
-        admit?.(hello, own) !== undefined
+        incompatibility(caller, own) !== undefined ||
+        !isMember(caller.nodeId) ||
+        admit?.(caller, own) !== undefined
       )
-        stream.close();
+        incoming.close();
     }
   }
 
-  /** Closes all streams. Replies that are ready are sent, but calls under way are not waited for. */
+  /** Closes all streams. Sends the replies that are ready, but doesn't wait for calls in flight. */
   close(): void {
-    for (const stream of [...this.#streams]) stream.close();
+    for (const incoming of [...this.#byNode.values()]) incoming.close();
+    this.#acceptor.closeAll();
+  }
+
+  #handshake(stream: FrameStream, incoming: IncomingStream, hello: Hello | undefined): HelloReply {
+    const reply = this.#acceptor.handshake(stream, hello, (caller) => this.#check(caller));
+    const node = hello?.nodeId ?? '';
+    if (!reply.accepted) {
+      if (this.#isNewRejection(`${node}\n${reply.refusal}`))
+        this.#deps.onRejected?.({ node, reason: reply.refusal });
+      return reply;
+    }
+    const earlier = this.#byNode.get(node);
+    this.#byNode.set(node, incoming);
+    this.counters.accepted++;
+    if (earlier !== undefined) {
+      this.counters.superseded++;
+      earlier.close();
+    }
+    this.#deps.onHandshake?.(node);
+    return reply;
+  }
+
+  #check(caller: Hello): Rejection | undefined {
+    const refusal = this.#deps.checkStore?.(caller);
+    if (refusal !== undefined) return { refusal };
+    const connected = this.#byNode.get(caller.nodeId)?.caller;
+    if (connected === undefined || !this.#isOlder(caller, connected)) return undefined;
+    return {
+      refusal: `a newer process of ${caller.nodeId} is connected: two processes run with one node id`,
+    };
+  }
+
+  /** If nothing shows which process is older, the latest connection counts. */
+  #isOlder(hello: Hello, connected: Hello): boolean {
+    const { nodeId } = hello;
+    const responding = this.#deps.responding?.(nodeId);
+    const responses = responding !== undefined && isSameProcess(hello, responding);
+    const displaced = this.#displaced.get(nodeId);
+    // Two living processes would replace each other for ever.
+    if (displaced !== undefined && isSameProcess(hello, displaced) && !responses) return true;
+    if (!startedBefore(hello, connected)) return false;
+    // The order of two processes is certain only if they use the same store. With two stores, the clock of a machine with an
+    // emptied disk may have been set back, or the old disk may be in use again. Then the process that answers at the address
+    // counts.
+    if (!responses || hello.replicaId === connected.replicaId) return true;
+    this.#displaced.set(nodeId, connected);
+    return false;
   }
 }

@@ -1,8 +1,8 @@
 /** The handlers for calls of peers, what they are told about a call, and the limits of what a node holds for its peers. */
 
-import type { Env } from '../env/env.ts';
-import type { KnownPeersDependencies } from './known-peers.ts';
-import type { CallName, CallOf, ReplyBody } from './peer-calls.ts';
+import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import type { AcceptorDependencies, AcceptorOptions } from './acceptor.ts';
+import type { BatchedCallName, CallName, CallOf, OriginalCallName, ReplyBody } from './peer-calls.ts';
 
 /** What is known of a call besides its content. */
 export interface CallContext {
@@ -39,40 +39,38 @@ export type PeerCallHandler<Call, Response = ReplyBody> = (
   context: CallContext,
 ) => Response | Promise<Response>;
 
-/** Calls that not all releases know. A node without a handler answers like such a release. */
-type LaterCallName = 'tellMap' | 'voteOnMap' | 'readChange' | 'readRange' | 'scanPartition' | 'followChanges';
-
-/** Calls about linearizable keys. The same holds for their handlers. */
-type LinearizableCallName = 'askOwner' | 'leadKey';
-
-/** The handlers for calls of peers: one for each entry of `peerCalls`. */
-export type PeerCallHandlers = {
-  readonly [Name in Exclude<CallName, LaterCallName | LinearizableCallName | 'merge'>]: PeerCallHandler<
-    CallOf<Name>
+type Handlers = {
+  readonly [Name in CallName]: PeerCallHandler<
+    CallOf<Name>,
+    Name extends BatchedCallName ? PeerResponse : ReplyBody
   >;
-} & { readonly [Name in LaterCallName]?: PeerCallHandler<CallOf<Name>> } & {
-  readonly [Name in LinearizableCallName]?: PeerCallHandler<CallOf<Name>, PeerResponse>;
-} & {
-  readonly merge: PeerCallHandler<CallOf<'merge'>, PeerResponse>;
 };
+
+/** The handlers for the entries of `peerCalls`. A call without a handler gets the same error as from a release that lacks the call. */
+export type PeerCallHandlers = Pick<Handlers, OriginalCallName> & Partial<Omit<Handlers, OriginalCallName>>;
 
 /** What the incoming side has done since it was made. Read only. */
 export interface PeerServerCounters {
   accepted: number;
-  refused: number;
   superseded: number;
   framesReceived: number;
   framesSent: number;
   calls: number;
   overloaded: number;
   expired: number;
-  wrongLayout: number;
   malformedFrames: number;
 }
 
 /** What the incoming side needs. */
-export interface PeerServerDependencies extends KnownPeersDependencies {
-  readonly env: Env;
+export interface PeerServerDependencies extends AcceptorDependencies {
+  /** Returns the reason to reject the caller's store, if it is outdated or was rolled back. */
+  readonly checkStore?: (caller: Hello) => string | undefined;
+  /** Returns the process that responds at the node's address, if one is known. Its connection may already be broken. */
+  readonly responding?: (node: string) => Hello | undefined;
+  /** Called for every accepted handshake. */
+  readonly onHandshake?: (node: string) => void;
+  /** Called once for each distinct rejection. */
+  readonly onRejected?: (rejection: { readonly node: string; readonly reason: string }) => void;
   /** The earliest time at which a frame that is read now may have arrived, in monotonic milliseconds. Default: now. */
   readonly arrivedMs?: () => number;
   readonly handlers: PeerCallHandlers;
@@ -90,17 +88,15 @@ export interface PeerServerDependencies extends KnownPeersDependencies {
 }
 
 /** Bounds of the incoming side. */
-export interface PeerServerOptions {
+export interface ServingLimits {
   /** The most calls of one stream that may be under way. Default 16,384. More are answered with OVERLOADED. */
-  readonly callsInFlightMax?: number;
+  readonly callsInFlightMax: number;
   /** The maximum size of one stream's calls under way and waiting replies. Default 64 MiB. More are answered with OVERLOADED. */
-  readonly bytesInFlightMax?: number;
+  readonly bytesInFlightMax: number;
   /** A frame of replies is cut when it reaches this. Default 256 KiB. */
-  readonly frameBytesMax?: number;
+  readonly frameBytesMax: number;
   /** Largest single reply. Default 12 MiB; must stay below the network's largest frame. A larger one becomes an error. */
-  readonly replyBytesMax?: number;
-  /** A peer must send its greeting within this time. Default 3 s. */
-  readonly helloTimeoutMs?: number;
-  /** Streams at once, greeted or not. Default 4,096. */
-  readonly streamsMax?: number;
+  readonly replyBytesMax: number;
 }
+
+export type PeerServerOptions = AcceptorOptions & Partial<ServingLimits>;

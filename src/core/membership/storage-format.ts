@@ -18,10 +18,23 @@ export interface StorageFormats {
 export const firstFormat = 1;
 
 /**
- * The newest format that a cluster takes by itself once all members read it. Format 2 comes with the first change of members or buckets:
- * a cluster that never changes stays open to earlier releases.
+ * Returns the format that a node tries to switch the cluster to. A cluster adopts an optional format only when a node needs or already
+ * has it and every member can read it, so a cluster that uses no new feature can always downgrade.
+ *
+ * `holds` is the format of this node's store. `othersRead` has the newest format that each other member reads, or `undefined` for a
+ * member that is down.
  */
-export const newestLinearizableFormat = 1;
+export function targetFormat(
+  holds: number,
+  optional: readonly { readonly format: number; readonly isWanted: boolean }[],
+  othersRead: readonly (number | undefined)[],
+): number {
+  const adoptable = optional.filter(
+    ({ format, isWanted }) =>
+      (isWanted || holds >= format) && othersRead.every((reads) => reads !== undefined && reads >= format),
+  );
+  return Math.max(firstFormat, ...adoptable.map(({ format }) => format));
+}
 
 /** What a process tells of its store's format by gossip. `generation`: of the process. `written`: the newest that it may write. */
 export function formatNews(format: number, generation: number, written: number = firstFormat): string {

@@ -5,7 +5,7 @@
  * first compared with this node's own.
  */
 
-import { MalformedError, varintLength } from '../../core/binary.ts';
+import { MalformedError } from '../../core/binary.ts';
 import {
   deltaOverheadBytes,
   digestBytes,
@@ -19,6 +19,7 @@ import {
   valueBytesMax,
 } from '../../core/membership/gossip-message.ts';
 import { Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
+import { FrameWriter } from '../../peer-link/frame-writer.ts';
 
 /** The content of a frame in either direction. Digests are still encoded: {@link GossipCodec.decodeDigests}. */
 export interface GossipFrame<Handshake> {
@@ -62,11 +63,12 @@ export class GossipCodec {
     let size = 0;
     for (const digest of digests) size += digestBytes(digest);
     const writer = new FrameWriter(size);
-    for (const { node, generation, version } of digests) {
-      writer.open(1, textBytes(node) + numberBytes(generation) + numberBytes(version));
-      writer.text(1, node);
-      writer.number(2, generation);
+    for (const { node, generation, version } of digests.toReversed()) {
+      const end = writer.at;
       writer.number(3, version);
+      writer.number(2, generation);
+      writer.text(1, node);
+      writer.close(1, end);
     }
     return writer.finish();
   }
@@ -106,13 +108,13 @@ export class GossipCodec {
   /** A `GossipRequest`. */
   encodeRequest({ hello, digests, deltas }: GossipFrame<Hello>): Uint8Array {
     const handshake = hello === undefined ? undefined : Hello.encode(hello).finish();
-    return encodeFrame(handshake, [2, digests], [3, deltas]);
+    return encodeFrame(handshake, digests, deltas);
   }
 
   /** A `GossipResponse`. Its digests name what the answering node wants. */
   encodeResponse({ hello, digests, deltas }: GossipFrame<HelloReply>): Uint8Array {
     const handshake = hello === undefined ? undefined : HelloReply.encode(hello).finish();
-    return encodeFrame(handshake, [3, digests], [2, deltas]);
+    return encodeFrame(handshake, deltas, digests);
   }
 
   /** Throws MalformedError. */
@@ -186,64 +188,47 @@ export class GossipCodec {
 
 const varint = 0;
 const lengthDelimited = 2;
+/** A tag and a 32-bit length. */
+const fieldHeaderBytesMax = 6;
 
-type Part = readonly [field: number, content: Uint8Array | readonly MemberDelta[] | undefined];
+type Content = Uint8Array | readonly MemberDelta[] | undefined;
 
-function encodeFrame(handshake: Uint8Array | undefined, ...parts: readonly Part[]): Uint8Array {
-  // Fields in ascending order, as every encoder writes them.
-  parts = [...parts].sort(([a], [b]) => a - b);
-  let size = handshake === undefined ? 0 : fieldBytes(handshake.length);
-  for (const [, content] of parts) {
+/** Encodes fields 1, 2 and 3 of a frame. A field that is present is written even if it is empty. */
+function encodeFrame(...fields: readonly [handshake: Content, second: Content, third: Content]): Uint8Array {
+  const writer = new FrameWriter(fields.reduce((bytes, content) => bytes + fieldBytesMax(content), 0));
+  for (const [index, content] of [...fields.entries()].reverse()) {
     if (content === undefined) continue;
-    size += fieldBytes(content instanceof Uint8Array ? content.length : deltasBytes(content));
-  }
-  const writer = new FrameWriter(size);
-  if (handshake !== undefined) writer.bytes(1, handshake);
-  for (const [field, content] of parts) {
-    if (content instanceof Uint8Array) writer.bytes(field, content);
-    else if (content !== undefined) {
-      writer.open(field, deltasBytes(content));
-      for (const delta of content) writeDelta(writer, delta);
-    }
+    const end = writer.at;
+    if (content instanceof Uint8Array) writer.content(content);
+    else for (const delta of content.toReversed()) writeDelta(writer, delta);
+    writer.close(index + 1, end);
   }
   return writer.finish();
 }
 
-function writeDelta(writer: FrameWriter, delta: MemberDelta): void {
-  writer.open(1, deltaBodyBytes(delta));
-  writer.text(1, delta.node);
-  writer.number(2, delta.generation);
-  for (const { key, value, version } of delta.entries) {
-    writer.open(3, textBytes(key) + textBytes(value) + numberBytes(version));
-    writer.text(1, key);
-    writer.text(2, value);
+function writeDelta(writer: FrameWriter, { node, generation, entries }: MemberDelta): void {
+  const deltaEnd = writer.at;
+  for (const { key, value, version } of entries.toReversed()) {
+    const entryEnd = writer.at;
     writer.number(3, version);
+    writer.text(2, value);
+    writer.text(1, key);
+    writer.close(3, entryEnd);
   }
+  writer.number(2, generation);
+  writer.text(1, node);
+  writer.close(1, deltaEnd);
 }
 
-function deltasBytes(deltas: readonly MemberDelta[]): number {
-  let bytes = 0;
-  for (const delta of deltas) bytes += fieldBytes(deltaBodyBytes(delta));
+function fieldBytesMax(content: Content): number {
+  if (content === undefined) return 0;
+  if (content instanceof Uint8Array) return fieldHeaderBytesMax + content.length;
+  let bytes = fieldHeaderBytesMax;
+  for (const { node, generation, entries } of content) {
+    bytes += deltaOverheadBytes(node, generation);
+    for (const entry of entries) bytes += entryBytes(entry);
+  }
   return bytes;
-}
-
-function deltaBodyBytes({ node, generation, entries }: MemberDelta): number {
-  // The overhead includes the longest possible length prefix. Here the prefix is counted separately.
-  let bytes = deltaOverheadBytes(node, generation) - deltaOverheadBytes('', 0);
-  for (const entry of entries) bytes += entryBytes(entry);
-  return bytes;
-}
-
-function fieldBytes(bodyBytes: number): number {
-  return 1 + varintLength(bodyBytes) + bodyBytes;
-}
-
-function textBytes(text: string): number {
-  return text === '' ? 0 : fieldBytes(utf8Bytes(text));
-}
-
-function numberBytes(value: number): number {
-  return value === 0 ? 0 : 1 + varintLength(value);
 }
 
 function fieldsOf(frame: Uint8Array): {
@@ -268,67 +253,6 @@ function handshakeOf<T>(message: { decode(bytes: Uint8Array): T }, bytes: Uint8A
     return message.decode(bytes);
   } catch (cause) {
     throw new MalformedError('the greeting does not decode', { cause });
-  }
-}
-
-/** Texts up to this many bytes are written byte by byte. */
-const shortBytes = 32;
-
-/** Writes protobuf into a buffer of known size. */
-class FrameWriter {
-  readonly #buffer: Buffer;
-  #at = 0;
-
-  constructor(size: number) {
-    this.#buffer = Buffer.allocUnsafeSlow(size);
-  }
-
-  /** Begins a nested message with this many bytes. */
-  open(field: number, bodyBytes: number): void {
-    this.#buffer[this.#at++] = field * 8 + lengthDelimited;
-    this.#varint(bodyBytes);
-  }
-
-  bytes(field: number, bytes: Uint8Array): void {
-    this.open(field, bytes.length);
-    this.#buffer.set(bytes, this.#at);
-    this.#at += bytes.length;
-  }
-
-  text(field: number, text: string): void {
-    if (text === '') return;
-    const bytes = utf8Bytes(text);
-    this.open(field, bytes);
-    if (bytes === text.length && bytes <= shortBytes) {
-      // For names and keys, a call out of JavaScript would take longer than this loop.
-      for (let i = 0; i < bytes; i++) this.#buffer[this.#at++] = text.charCodeAt(i);
-    } else this.#at += this.#buffer.write(text, this.#at, 'utf8');
-  }
-
-  number(field: number, value: number): void {
-    if (value === 0) return;
-    this.#buffer[this.#at++] = field * 8 + varint;
-    this.#varint(value);
-  }
-
-  finish(): Uint8Array {
-    if (this.#at !== this.#buffer.length) throw new Error('assertion failed: a frame was measured wrongly');
-    return this.#buffer;
-  }
-
-  #varint(value: number): void {
-    let rest = value;
-    // Four groups of seven bits stay below 2^31, where shifts are correct and fast.
-    while (rest >= 0x1000_0000) {
-      const low = rest % 0x1000_0000;
-      rest = (rest - low) / 0x1000_0000;
-      for (let shift = 0; shift < 28; shift += 7) this.#buffer[this.#at++] = ((low >>> shift) & 0x7f) | 0x80;
-    }
-    while (rest >= 0x80) {
-      this.#buffer[this.#at++] = (rest & 0x7f) | 0x80;
-      rest >>>= 7;
-    }
-    this.#buffer[this.#at++] = rest;
   }
 }
 

@@ -53,24 +53,24 @@ export class GossipExchange {
     refused: 0,
     malformedFrames: 0,
   };
-  readonly #dependencies: GossipExchangeDependencies;
+  readonly #deps: GossipExchangeDependencies;
   readonly #bodyBytesMax: number;
   #digests: { readonly revision: number; readonly bytes: Uint8Array } | undefined;
 
   constructor(dependencies: GossipExchangeDependencies, options: { readonly messageBytesMax: number }) {
-    this.#dependencies = dependencies;
+    this.#deps = dependencies;
     this.codec = dependencies.codec;
     this.#bodyBytesMax = options.messageBytesMax - envelopeBytes;
   }
 
   /** A copy of the counters of this node. */
   get counters(): GossipCounters {
-    return { ...this.#dependencies.state.counters, ...this.counted };
+    return { ...this.#deps.state.counters, ...this.counted };
   }
 
   /** How far this node knows its members, encoded. */
   digests(): Uint8Array {
-    const { state } = this.#dependencies;
+    const { state } = this.#deps;
     if (this.#digests?.revision === state.revision) return this.#digests.bytes;
     const digests = state.digests(this.#bodyBytesMax, this.#from());
     const bytes = this.codec.encodeDigests(digests);
@@ -83,7 +83,7 @@ export class GossipExchange {
   response(theirs: Uint8Array): { readonly digests?: Uint8Array; readonly deltas?: readonly MemberDelta[] } {
     // In a quiet cluster both nodes know the same, and nothing has to be read.
     if (Buffer.compare(theirs, this.digests()) === 0) return {};
-    const { state, env } = this.#dependencies;
+    const { state, env } = this.#deps;
     const { wanted, deltas } = state.response(
       this.codec.decodeDigests(theirs),
       this.#bodyBytesMax,
@@ -98,7 +98,7 @@ export class GossipExchange {
 
   /** What the other end wants, according to its encoded digests. Throws MalformedError. */
   give(wanted: Uint8Array): readonly MemberDelta[] {
-    const { state, env } = this.#dependencies;
+    const { state, env } = this.#deps;
     return state.deltas(
       this.codec.decodeDigests(wanted),
       this.#bodyBytesMax,
@@ -108,7 +108,7 @@ export class GossipExchange {
   }
 
   take(deltas: readonly MemberDelta[]): void {
-    const { state, env, onNews } = this.#dependencies;
+    const { state, env, onNews } = this.#deps;
     const news = state.merge(deltas, env.clock.wallMicros());
     if (news.length === 0) return;
     for (const { entries } of news) this.counted.entriesLearned += entries.length;
@@ -117,6 +117,6 @@ export class GossipExchange {
 
   /** The member to begin with if not all fit. */
   #from(): number {
-    return Math.floor(this.#dependencies.env.random.fraction() * 1_000_000);
+    return Math.floor(this.#deps.env.random.fraction() * 1_000_000);
   }
 }

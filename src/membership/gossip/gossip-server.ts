@@ -1,115 +1,57 @@
-/** The answering side of gossip. It compares received digests with what this node knows. */
+/** The accepting side of gossip. It compares received digests with this node's state. */
 
 import { MalformedError } from '../../core/binary.ts';
-import type { Env } from '../../env/env.ts';
 import type { FrameStream } from '../../env/network.ts';
-import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
-import { type Admit, rejectionOf } from '../../peer-link/hello.ts';
+import type { HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
+import { Acceptor, type AcceptorDependencies, type AcceptorOptions } from '../../peer-link/acceptor.ts';
+import type { GossipFrame } from './gossip-codec.ts';
 import type { GossipExchange } from './gossip-exchange.ts';
 
-/** What the answering side needs. */
-export interface GossipServerDependencies {
-  readonly env: Env;
-  readonly exchange: GossipExchange;
-  /** This node's greeting. */
-  readonly hello: () => Hello;
-  /** Whether a node is a member now. */
-  readonly isMember: (nodeId: string) => boolean;
-  /** See `rejectionOf`. */
-  readonly admit?: Admit;
-}
-
-/** Bounds of the answering side. */
-export interface GossipServerOptions {
-  /** A peer must send its greeting within this time. Default 3 s. */
-  readonly helloTimeoutMs?: number;
-  /** The most streams at once, greeted or not. Default 4,096. */
-  readonly streamsMax?: number;
-}
-
-/** Answers the gossip of peers. */
 export class GossipServer {
-  readonly #dependencies: GossipServerDependencies;
-  readonly #options: Required<GossipServerOptions>;
-  /** For each stream, the node that greeted on it. `undefined`: none has yet. */
-  readonly #streams = new Map<FrameStream, string | undefined>();
+  readonly acceptor: Acceptor;
+  readonly #exchange: GossipExchange;
 
-  constructor(dependencies: GossipServerDependencies, options: GossipServerOptions = {}) {
-    this.#dependencies = dependencies;
-    this.#options = { helloTimeoutMs: 3_000, streamsMax: 4_096, ...options };
+  constructor(deps: AcceptorDependencies & { readonly exchange: GossipExchange }, options?: AcceptorOptions) {
+    this.acceptor = new Acceptor(deps, options);
+    this.#exchange = deps.exchange;
   }
 
-  /** Streams that peers hold open. */
-  get streams(): number {
-    return this.#streams.size;
-  }
-
-  /** Takes a `gossip` stream that the network accepted. */
+  /** Serves a `gossip` stream. */
   accept(stream: FrameStream): void {
-    if (this.#streams.size >= this.#options.streamsMax) {
-      stream.close();
-      return;
-    }
-    this.#streams.set(stream, undefined);
-    let greeted = false;
-    const { env, exchange, hello, isMember, admit } = this.#dependencies;
-    const { counted, codec } = exchange;
-    const end = (): void => {
-      timer.cancel();
-      this.#streams.delete(stream);
-      stream.close();
-    };
-    const timer = env.timers.after(this.#options.helloTimeoutMs, end);
-    stream.onClose(end);
-    const receive = (frame: Uint8Array): void => {
-      const request = codec.decodeRequest(frame);
-      const isFirst = !greeted;
-      const rejection = isFirst ? rejectionOf(request.hello, hello(), isMember, stream, admit) : undefined;
-      if (rejection === undefined) {
-        if (isFirst) this.#streams.set(stream, request.hello?.nodeId);
-        greeted = true;
-        timer.cancel();
-        if (request.deltas !== undefined) exchange.take(request.deltas);
-        if (request.digests === undefined) return;
-      } else counted.refused++;
-      const response = codec.encodeResponse({
-        ...(isFirst && {
-          hello: {
-            accepted: rejection === undefined,
-            refusal: rejection ?? '',
-            self: hello(),
-            setBack: false,
-            outdated: false,
-          },
-        }),
-        ...(rejection === undefined && request.digests !== undefined && exchange.response(request.digests)),
-      });
-      counted.bytesSent += response.byteLength;
-      const takesMore = stream.send(response);
-      // A peer that asks and does not read the answers would fill this node's memory. It can connect again.
-      if (rejection !== undefined || !takesMore) end();
-    };
+    if (!this.acceptor.accept(stream)) return;
+    const { counted } = this.#exchange;
     stream.onFrame((frame) => {
       counted.bytesReceived += frame.byteLength;
       try {
-        receive(frame);
+        this.#receive(stream, frame);
       } catch (error) {
         if (!(error instanceof MalformedError)) throw error;
         counted.malformedFrames++;
-        end();
+        this.acceptor.close(stream);
       }
     });
   }
 
-  /** Closes the streams of nodes that are no longer members. */
-  recheck(): void {
-    for (const [stream, node] of [...this.#streams]) {
-      if (node !== undefined && !this.#dependencies.isMember(node)) stream.close();
+  #receive(stream: FrameStream, frame: Uint8Array): void {
+    const exchange = this.#exchange;
+    const { hello, deltas, digests } = exchange.codec.decodeRequest(frame);
+    const isFirst = this.acceptor.callerOn(stream) === undefined;
+    const reply = isFirst ? this.acceptor.handshake(stream, hello) : undefined;
+    if (reply?.accepted === false) {
+      exchange.counted.refused++;
+      this.#send(stream, { hello: reply });
+      this.acceptor.close(stream);
+      return;
     }
+    if (deltas !== undefined) exchange.take(deltas);
+    if (digests === undefined) return;
+    // A peer that doesn't read its responses would fill this node's memory. It can reconnect.
+    if (!this.#send(stream, { hello: reply, ...exchange.response(digests) })) this.acceptor.close(stream);
   }
 
-  /** Closes all streams. */
-  close(): void {
-    for (const stream of [...this.#streams.keys()]) stream.close();
+  #send(stream: FrameStream, response: GossipFrame<HelloReply>): boolean {
+    const frame = this.#exchange.codec.encodeResponse(response);
+    this.#exchange.counted.bytesSent += frame.byteLength;
+    return stream.send(frame);
   }
 }

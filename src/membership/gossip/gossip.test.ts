@@ -4,10 +4,11 @@ import { GossipState } from '../../core/membership/gossip-state.ts';
 import { MemoryNetwork } from '../../env/memory-network.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { Hello } from '../../gen/kindred/peer/v1/peer.ts';
+import type { AcceptorOptions } from '../../peer-link/acceptor.ts';
 import { Gossip, type GossipOptions } from './gossip.ts';
 import { GossipCodec } from './gossip-codec.ts';
 import { GossipExchange } from './gossip-exchange.ts';
-import { GossipServer, type GossipServerOptions } from './gossip-server.ts';
+import { GossipServer } from './gossip-server.ts';
 
 const host = '127.0.0.1';
 
@@ -30,7 +31,7 @@ interface World {
     change?: {
       readonly hello?: Partial<Hello>;
       readonly options?: Partial<GossipOptions>;
-      readonly server?: GossipServerOptions;
+      readonly server?: AcceptorOptions;
       readonly messageBytesMax?: number;
     },
   ): Promise<Member>;
@@ -148,7 +149,7 @@ test('a foreign cluster, an unknown sender and another configuration are refused
     expect(a.state.get('n2', 'zone')).toBeUndefined();
     a.gossip.close();
     env.advance(10_000);
-    expect(b.server.streams).toBe(0);
+    expect(b.server.acceptor.size).toBe(0);
   }
 });
 
@@ -215,10 +216,10 @@ test('streams are bounded, the longest unused one makes room, and idle ones are 
   expect(a?.exchange.counters.exchangesFailed).toBe(0);
   for (const node of members.slice(2)) a?.failed.add(node);
   a?.gossip.partnersChanged();
-  expect(b?.server.streams).toBeLessThanOrEqual(1);
+  expect(b?.server.acceptor.size).toBeLessThanOrEqual(1);
   a?.gossip.close();
   env.advance(100);
-  for (const { server } of joined) expect(server.streams).toBe(0);
+  for (const { server } of joined) expect(server.acceptor.size).toBe(0);
   expect(env.timersPending).toBe(0);
 });
 
@@ -241,5 +242,5 @@ test('callers that do not greet in time, and those that are too many, are closed
   env.advance(20);
   expect(closed).toEqual([3, 1, 2, 4]);
   expect(b.exchange.counters.malformedFrames).toBe(1);
-  expect(b.server.streams).toBe(0);
+  expect(b.server.acceptor.size).toBe(0);
 });

@@ -7,10 +7,11 @@
 import { assert } from '../../core/assert.ts';
 import { MalformedError } from '../../core/binary.ts';
 import { choosePartners } from '../../core/membership/gossip-partner.ts';
-import type { Env, Timer } from '../../env/env.ts';
-import type { FrameStream, Network } from '../../env/network.ts';
+import type { Timer } from '../../env/env.ts';
 import type { Hello, HelloReply } from '../../gen/kindred/peer/v1/peer.ts';
-import { rejectionIn } from '../../peer-link/hello.ts';
+import { Dialer, type DialerDependencies, type Disconnect } from '../../peer-link/dialer.ts';
+import { firstOccurrences, handshakeTimeoutMs } from '../../peer-link/hello.ts';
+import type { GossipFrame } from './gossip-codec.ts';
 import type { GossipExchange } from './gossip-exchange.ts';
 
 /** Another member, and where it listens. */
@@ -21,16 +22,12 @@ export interface GossipPeer {
 }
 
 /** What rounds need. */
-export interface GossipDependencies {
-  readonly network: Network;
-  readonly env: Env;
+export interface GossipDependencies extends DialerDependencies {
   readonly exchange: GossipExchange;
-  /** This node's greeting, asked for at each connection. */
-  readonly hello: () => Hello;
   /** Whether a peer counts as failed. Such peers are asked only rarely. Called again after `partnersChanged`. */
   readonly isFailed: (node: string) => boolean;
   /** Called once for each different reason for which a peer refuses to talk. */
-  readonly onRejected?: (node: string, reason: string) => void;
+  readonly onRejected?: ((node: string, reason: string) => void) | undefined;
 }
 
 /** With whom, and how often. */
@@ -43,18 +40,16 @@ export interface GossipOptions {
   readonly intervalMs?: number;
   /** Streams that this node keeps open. Default 16. */
   readonly streamsMax?: number;
-  /** The maximum duration of an exchange, including connecting and greeting. Default 3 s. Checked in every round. */
-  readonly exchangeMsMax?: number;
   /** A stream without exchanges is closed after this. Default 60 s. */
   readonly idleMsMax?: number;
 }
 
-const rejectionsRemembered = 100;
+/** An exchange gets as much time as a handshake, because both take one round trip. Each round checks this limit. */
+const exchangeMsMax = handshakeTimeoutMs;
 
 interface Conversation {
   readonly peer: GossipPeer;
-  readonly stream: FrameStream;
-  greeted: boolean;
+  readonly dialer: Dialer<GossipFrame<HelloReply>>;
   /** When the last question was sent. `undefined`: it has been answered. */
   askedMs: number | undefined;
   usedMs: number;
@@ -62,23 +57,22 @@ interface Conversation {
 
 /** Begins exchanges with others. */
 export class Gossip {
-  readonly #dependencies: GossipDependencies;
+  readonly #deps: GossipDependencies;
   readonly #options: Required<GossipOptions>;
   #peers: ReadonlyMap<string, GossipPeer> = new Map();
   #seeds: readonly string[] = [];
   /** By node. The one that was used last comes last. */
   readonly #conversations = new Map<string, Conversation>();
-  readonly #rejections = new Set<string>();
+  readonly #isNewRejection = firstOccurrences(100);
   #partners: { readonly up: readonly string[]; readonly failed: readonly string[] } | undefined;
   #timer: Timer | undefined;
   #closed = false;
 
   constructor(dependencies: GossipDependencies, options: GossipOptions) {
-    this.#dependencies = dependencies;
+    this.#deps = dependencies;
     this.#options = {
       intervalMs: 1_000,
       streamsMax: 16,
-      exchangeMsMax: 3_000,
       idleMsMax: 60_000,
       ...options,
     };
@@ -109,9 +103,8 @@ export class Gossip {
   close(): void {
     this.#closed = true;
     this.#timer?.cancel();
-    const open = [...this.#conversations.values()];
+    for (const { dialer } of this.#conversations.values()) dialer.close();
     this.#conversations.clear();
-    for (const { stream } of open) stream.close();
   }
 
   /** Peers failed or came back. */
@@ -126,12 +119,12 @@ export class Gossip {
 
   /** Each pause is between half and one and a half times as long, so that nodes that start together do not stay in step. */
   #later(afterMs: number): void {
-    const { env } = this.#dependencies;
+    const { env } = this.#deps;
     this.#timer = env.timers.after(afterMs * (0.5 + env.random.fraction()), () => this.#round());
   }
 
   #round(): void {
-    const { env, exchange } = this.#dependencies;
+    const { env, exchange } = this.#deps;
     exchange.counted.rounds++;
     this.#endOld();
     const partners = choosePartners({
@@ -148,15 +141,15 @@ export class Gossip {
     const up: string[] = [];
     const failed: string[] = [];
     for (const node of this.#peers.keys()) {
-      (this.#dependencies.isFailed(node) ? failed : up).push(node);
+      (this.#deps.isFailed(node) ? failed : up).push(node);
     }
     this.#partners = { up, failed };
     return this.#partners;
   }
 
   #endOld(): void {
-    const nowMs = this.#dependencies.env.clock.monotonicMs();
-    const { exchangeMsMax, idleMsMax } = this.#options;
+    const nowMs = this.#deps.env.clock.monotonicMs();
+    const { idleMsMax } = this.#options;
     for (const conversation of [...this.#conversations.values()]) {
       const { askedMs, usedMs } = conversation;
       if (askedMs !== undefined ? nowMs - askedMs > exchangeMsMax : nowMs - usedMs > idleMsMax)
@@ -168,92 +161,86 @@ export class Gossip {
     const known = this.#conversations.get(peer.node);
     // The last exchange is still under way, and another would say the same.
     if (known?.askedMs !== undefined) return;
-    const conversation = known ?? this.#dial(peer);
-    if (conversation === undefined) {
-      this.#dependencies.exchange.counted.exchangesFailed++;
+    const { env, exchange } = this.#deps;
+    if (known === undefined && !this.#makeRoom()) {
+      exchange.counted.exchangesFailed++;
       return;
     }
-    const nowMs = this.#dependencies.env.clock.monotonicMs();
-    conversation.askedMs = nowMs;
-    conversation.usedMs = nowMs;
+    const conversation = known ?? this.#newConversation(peer);
+    conversation.usedMs = env.clock.monotonicMs();
+    conversation.askedMs = conversation.usedMs;
     this.#conversations.delete(peer.node);
     this.#conversations.set(peer.node, conversation);
-    const { exchange, hello } = this.#dependencies;
-    const handshake = known === undefined ? hello() : undefined;
-    this.#send(conversation, exchange.codec.encodeRequest({ hello: handshake, digests: exchange.digests() }));
+    if (known === undefined) conversation.dialer.start();
+    else conversation.dialer.send(this.#encode({ digests: exchange.digests() }));
   }
 
-  #dial(peer: GossipPeer): Conversation | undefined {
-    if (this.#conversations.size >= this.#options.streamsMax) {
-      for (const conversation of this.#conversations.values()) {
-        if (conversation.askedMs !== undefined) continue;
-        this.#end(conversation);
-        break;
-      }
-      if (this.#conversations.size >= this.#options.streamsMax) return undefined;
-    }
-    const stream = this.#dependencies.network.dial(peer, 'gossip');
-    const conversation: Conversation = { peer, stream, greeted: false, askedMs: undefined, usedMs: 0 };
-    const isCurrent = (): boolean => this.#conversations.get(peer.node) === conversation;
-    stream.onFrame((frame) => {
-      if (isCurrent()) this.#receive(conversation, frame);
-    });
-    stream.onClose(() => {
-      if (isCurrent()) this.#end(conversation);
-    });
+  /** Closes the least recently used idle stream if there are too many. Returns whether another stream may be opened. */
+  #makeRoom(): boolean {
+    if (this.#conversations.size < this.#options.streamsMax) return true;
+    const idle = [...this.#conversations.values()].find(({ askedMs }) => askedMs === undefined);
+    if (idle !== undefined) this.#end(idle);
+    return idle !== undefined;
+  }
+
+  #newConversation(peer: GossipPeer): Conversation {
+    const { exchange } = this.#deps;
+    const dialer = new Dialer<GossipFrame<HelloReply>>(
+      this.#deps,
+      { peer: peer.node, address: peer, channel: 'gossip' },
+      {
+        firstFrame: (hello) => this.#encode({ hello, digests: exchange.digests() }),
+        decode: (frame) => {
+          exchange.counted.bytesReceived += frame.byteLength;
+          return exchange.codec.decodeResponse(frame);
+        },
+        opened: (_peer, response) => this.#receive(conversation, response),
+        received: (response) => this.#receive(conversation, response),
+        ended: (disconnect) => this.#disconnected(conversation, disconnect),
+      },
+    );
+    const conversation: Conversation = { peer, dialer, askedMs: undefined, usedMs: 0 };
     return conversation;
   }
 
-  #send({ stream }: Conversation, frame: Uint8Array): void {
-    this.#dependencies.exchange.counted.bytesSent += frame.byteLength;
-    // A stream has one exchange at a time, which limits what waits for it.
-    stream.send(frame);
+  /** Requests ignore backpressure, because a stream has only one exchange at a time. */
+  #encode(request: GossipFrame<Hello>): Uint8Array {
+    const { codec, counted } = this.#deps.exchange;
+    const frame = codec.encodeRequest(request);
+    counted.bytesSent += frame.byteLength;
+    return frame;
   }
 
-  #receive(conversation: Conversation, frame: Uint8Array): void {
-    const { exchange } = this.#dependencies;
-    const { counted, codec } = exchange;
-    counted.bytesReceived += frame.byteLength;
+  #receive(conversation: Conversation, { deltas, digests }: GossipFrame<HelloReply>): void {
+    const { exchange } = this.#deps;
     try {
-      const { hello, deltas, digests } = codec.decodeResponse(frame);
-      if (!conversation.greeted && !this.#handshakeFrom(conversation, hello)) return;
-      if (conversation.askedMs === undefined) throw new MalformedError('an answer that nobody has asked for');
+      if (conversation.askedMs === undefined) throw new MalformedError('a response without a request');
       conversation.askedMs = undefined;
-      counted.exchanges++;
+      exchange.counted.exchanges++;
       // Sending comes before taking. The digests describe this node's state as the peer saw it, and what the peer sends changes
       // that state.
       const given = digests === undefined ? [] : exchange.give(digests);
-      if (given.length > 0) this.#send(conversation, codec.encodeRequest({ deltas: given }));
+      if (given.length > 0) conversation.dialer.send(this.#encode({ deltas: given }));
       if (deltas !== undefined) exchange.take(deltas);
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
-      counted.malformedFrames++;
-      this.#end(conversation);
+      conversation.dialer.malformed(error.message);
     }
   }
 
-  #handshakeFrom(conversation: Conversation, hello: HelloReply | undefined): boolean {
-    if (hello === undefined) throw new MalformedError('a first frame that is not the answer to the greeting');
-    const { node, host, port } = conversation.peer;
-    const own = this.#dependencies.hello();
-    const rejection = rejectionIn(hello, { peer: node, address: `${host}:${port}`, own });
-    if (rejection === undefined) {
-      conversation.greeted = true;
-      return true;
-    }
-    const { exchange, onRejected } = this.#dependencies;
-    exchange.counted.refused++;
-    if (!this.#rejections.has(rejection) && this.#rejections.size < rejectionsRemembered) {
-      this.#rejections.add(rejection);
-      onRejected?.(node, rejection);
+  #disconnected(conversation: Conversation, { reason, message }: Disconnect): void {
+    const { exchange, onRejected } = this.#deps;
+    if (reason === 'malformed') exchange.counted.malformedFrames++;
+    if (reason === 'refused') {
+      exchange.counted.refused++;
+      if (this.#isNewRejection(message)) onRejected?.(conversation.peer.node, message);
     }
     this.#end(conversation);
-    return false;
   }
 
   #end(conversation: Conversation): void {
     this.#conversations.delete(conversation.peer.node);
-    if (conversation.askedMs !== undefined) this.#dependencies.exchange.counted.exchangesFailed++;
-    conversation.stream.close();
+    if (conversation.askedMs !== undefined) this.#deps.exchange.counted.exchangesFailed++;
+    conversation.dialer.close();
   }
 }

@@ -17,7 +17,6 @@ import { GossipCodec } from './gossip-codec.ts';
 import { type GossipCounters, GossipExchange } from './gossip-exchange.ts';
 import { GossipServer } from './gossip-server.ts';
 import { GossipedVerdicts } from './gossiped-verdicts.ts';
-import type { VerdictBoard } from './verdict-board.ts';
 
 export interface NodeGossipDependencies {
   readonly env: Env;
@@ -32,7 +31,6 @@ export interface NodeGossipDependencies {
   /** Facts that change while the node runs, by key: `load`, `hints`. Asked for every few seconds. */
   readonly facts?: () => Readonly<Record<string, string>>;
   readonly onRejected?: (node: string, reason: string) => void;
-  /** See `rejectionOf`. */
   readonly admit?: Admit;
 }
 
@@ -43,23 +41,27 @@ const seedsDefault = 3;
 /** How often facts are sent. Less often in large clusters, because each fact goes to every node. */
 const factsEveryMs = { least: 5_000, forEachMember: 50 };
 
+/** Rounds a count up to a power of two, because every change of a fact is sent to all nodes. */
+export function roundedFact(count: number): string {
+  return String(count < 1 ? 0 : 2 ** Math.ceil(Math.log2(count)));
+}
+
 /** Gossip of one node. */
 export class NodeGossip {
   /** Where verdicts are published and received. */
-  readonly verdicts: VerdictBoard;
+  readonly verdicts: GossipedVerdicts;
   readonly state: GossipState;
-  readonly #dependencies: NodeGossipDependencies;
+  readonly #deps: NodeGossipDependencies;
   readonly #config: GossipConfig;
   readonly #exchange: GossipExchange;
   readonly #gossip: Gossip;
   readonly #server: GossipServer;
-  readonly #verdicts: GossipedVerdicts;
   readonly #listeners: ((news: readonly MemberNews[]) => void)[] = [];
   #members: readonly string[];
   #timer: Timer | undefined;
 
   constructor(dependencies: NodeGossipDependencies, gossip: GossipConfig) {
-    this.#dependencies = dependencies;
+    this.#deps = dependencies;
     this.#config = gossip;
     const { env, network, layout, stateOf, onRejected } = dependencies;
     const { self } = layout;
@@ -71,10 +73,9 @@ export class NodeGossip {
     });
     this.#members = ids;
     this.state = new GossipState({ self: self.id, members: ids, generation: hello().generation });
-    this.#verdicts = new GossipedVerdicts(this.state, self.id);
-    this.verdicts = this.#verdicts;
+    this.verdicts = new GossipedVerdicts(this.state, self.id);
     const onNews = (news: readonly MemberNews[]): void => {
-      this.#verdicts.noticed(news);
+      this.verdicts.noticed(news);
       for (const listener of this.#listeners) listener(news);
     };
     this.#exchange = new GossipExchange(
@@ -86,7 +87,7 @@ export class NodeGossip {
       exchange: this.#exchange,
       hello,
       isMember: (node) => layout.isMember(node),
-      ...(dependencies.admit !== undefined && { admit: dependencies.admit }),
+      admit: dependencies.admit,
     });
     this.#gossip = new Gossip(
       {
@@ -95,7 +96,7 @@ export class NodeGossip {
         exchange: this.#exchange,
         hello,
         isFailed: (node) => stateOf(node) === 'failed',
-        ...(onRejected !== undefined && { onRejected }),
+        onRejected,
       },
       { ...this.#partners(), intervalMs: gossip.intervalMs },
     );
@@ -115,20 +116,20 @@ export class NodeGossip {
   /** The layout has other members now. */
   membersChanged(): void {
     const ids = this.#memberIds();
-    for (const node of this.#members) if (!ids.includes(node)) this.#verdicts.forget(node);
+    for (const node of this.#members) if (!ids.includes(node)) this.verdicts.forget(node);
     this.#members = ids;
     this.state.setMembers(ids);
-    this.state.set('layout', this.#dependencies.layoutDigest());
+    this.state.set('layout', this.#deps.layoutDigest());
     this.#exchange.codec.setMembers(ids);
     const { peers, seeds } = this.#partners();
     this.#gossip.setPeers(peers, seeds);
-    this.#server.recheck();
+    this.#server.acceptor.closeNonMembers();
   }
 
   close(): void {
     this.#timer?.cancel();
     this.#gossip.close();
-    this.#server.close();
+    this.#server.acceptor.closeAll();
   }
 
   /** A peer failed or came back. */
@@ -148,19 +149,19 @@ export class NodeGossip {
 
   /** Streams open now, those that peers dialled among them. */
   get streams(): number {
-    return this.#gossip.streams + this.#server.streams;
+    return this.#gossip.streams + this.#server.acceptor.size;
   }
 
   /** Includes this node, even after it has left. */
   #memberIds(): readonly string[] {
-    const { self, others } = this.#dependencies.layout;
+    const { self, others } = this.#deps.layout;
     return [self, ...others].map(({ id }) => id).sort();
   }
 
   #partners(): { readonly peers: readonly GossipPeer[]; readonly seeds: readonly string[] } {
     const { seeds } = this.#config;
     return {
-      peers: this.#dependencies.layout.others.map(({ id, host, peerPort }) => ({
+      peers: this.#deps.layout.others.map(({ id, host, peerPort }) => ({
         node: id,
         host,
         port: peerPort,
@@ -170,20 +171,20 @@ export class NodeGossip {
   }
 
   #tellAboutSelf(softwareVersion: string): void {
-    const { self } = this.#dependencies.layout;
+    const { self } = this.#deps.layout;
     this.state.set(addressEntry, encodeAddress(self));
     this.state.set('zone', self.zone);
     this.state.set('version', softwareVersion);
-    this.state.set('layout', this.#dependencies.layoutDigest());
+    this.state.set('layout', this.#deps.layoutDigest());
   }
 
   /** Sends the facts now, and regularly from now on. */
   #tellFacts(): void {
-    const { env, facts, layout } = this.#dependencies;
+    const { env, facts, layout } = this.#deps;
     for (const [key, value] of Object.entries(facts?.() ?? {})) this.state.set(key, value);
     const { least, forEachMember } = factsEveryMs;
     this.#timer = env.timers.after(Math.max(least, forEachMember * layout.members.length), () => {
-      this.#verdicts.refresh();
+      this.verdicts.refresh();
       this.#tellFacts();
     });
   }

@@ -127,22 +127,23 @@ test('a store that was put back is found out by whoever dials it, too', async ()
   await response(7500, 0, helloOf('n2', { generation: 2, openedAtMark: 6_000_000 }));
   ask(7500, { witness });
   env.advance(3_000);
-  expect(events[0]).toMatch(/^refused the data store of n2 has been put back/);
+  expect(events[0]).toMatch(/^broken refused: the data store of n2 has been put back/);
   expect(samples).toEqual([]);
 });
 
-test('a refused greeting is told once, the attempts go on', async () => {
+test('a rejected handshake is reported with its reason, and retried', async () => {
   const { env, events, samples, ask, response } = heartbeatWorld();
   await response(7500, 0, helloOf('n2', { clusterId: 'other' }));
   ask(7500);
   env.advance(10_000);
-  const rejected = events.filter((event) => event.startsWith('refused'));
-  expect(rejected).toEqual(['refused cluster ids differ: "test" on "n1", "other" on "n2"']);
-  expect(events.filter((event) => event.startsWith('broken')).length).toBeGreaterThan(3);
+  expect(new Set(events)).toEqual(
+    new Set(['broken refused: cluster ids differ: "test" on "n1", "other" on "n2"']),
+  );
+  expect(events.length).toBeGreaterThan(3);
   expect(samples).toEqual([]);
 });
 
-test('frames that make no sense end the stream, on both sides, and are counted', async () => {
+test('frames that make no sense end the stream, on both sides', async () => {
   const { env, network, events, ask, response } = heartbeatWorld();
   const server = await response(7500);
   const stream = network.dial({ host, port: 7500 }, 'control');
@@ -154,7 +155,7 @@ test('frames that make no sense end the stream, on both sides, and are counted',
   stream.send(new Uint8Array([255, 255]));
   env.advance(20);
   expect(closed).toBe(true);
-  expect(server.malformedFrames).toBe(1);
+  expect(server.acceptor.size).toBe(0);
 
   let incoming: FrameStream | undefined;
   await network.listen({ host, port: 7501 }, (_channel, accepted) => {
@@ -173,11 +174,10 @@ test('frames that make no sense end the stream, on both sides, and are counted',
       );
     });
   });
-  const heartbeat = ask(7501);
+  ask(7501);
   env.advance(20);
   expect(incoming).toBeDefined();
-  expect(heartbeat.malformedFrames).toBe(1);
-  expect(events).toEqual(['broken 127.0.0.1:7501 sent a first frame that is not the answer to the greeting']);
+  expect(events).toEqual(['broken 127.0.0.1:7501 sent a first frame that is not a handshake response']);
 });
 
 test('an answer to a heartbeat that was never sent says nothing', async () => {
@@ -208,7 +208,7 @@ test('after close nothing is left running', async () => {
   const heartbeat = ask(7500);
   env.advance(1_000);
   heartbeat.close();
-  server.close();
+  server.acceptor.closeAll();
   env.advance(100);
   const before = samples.length;
   env.advance(5_000);

@@ -5,17 +5,15 @@
  * The same streams carry probes (SWIM, section 3.1): a node that gets no answer from a peer asks others whether they do.
  */
 
-import { assert } from '../../core/assert.ts';
 import { Backoff } from '../../env/backoff.ts';
-import type { Env, Timer } from '../../env/env.ts';
-import type { FrameStream, Network } from '../../env/network.ts';
+import type { Timer } from '../../env/env.ts';
 import {
   HeartbeatRequest,
   HeartbeatResponse,
   type Hello,
   type ProbeResult,
 } from '../../gen/kindred/peer/v1/peer.ts';
-import { rejectionIn } from '../../peer-link/hello.ts';
+import { Dialer, type DialerDependencies, type DialTarget, type Disconnect } from '../../peer-link/dialer.ts';
 import type { StoreWitness } from '../store-witness.ts';
 import type { StoredMarks } from '../stored-watermarks.ts';
 import type { HeartbeatSample } from './liveness.ts';
@@ -26,49 +24,41 @@ import type { HeartbeatSample } from './liveness.ts';
  */
 export type ChannelEnd = 'broken' | 'stopping' | 'refused';
 
-/** What the asking side needs. */
-export interface HeartbeatDependencies {
-  readonly network: Network;
-  readonly env: Env;
-  /** This node's greeting, asked for at each connection. */
-  readonly hello: () => Hello;
-  /** This node's hybrid clock, in microseconds. */
+/** What both ends of a control stream report about their own store, and record about the other's. */
+export interface HeartbeatState {
+  /** Returns this node's hybrid clock, in microseconds. */
   readonly hybridMicros: () => number;
-  /** The mark that this node's store holds on stable storage. 0: there is no store. */
+  /** Returns the durable watermark of this node's store. */
   readonly storedMark?: () => number;
-  readonly onResponse: (sample: HeartbeatSample) => void;
-  /** Judges what the peer says about its own store. */
+  /** Detects stores that were rolled back. */
   readonly witness?: StoreWitness;
-  /** Notes the marks that the peer sends. */
+  /** Records the watermarks of peers. */
   readonly marks?: StoredMarks;
+  /** Returns the reason to reject a peer's store, if it predates deletions that this node has garbage-collected. */
+  readonly outdated?: (peer: Hello) => string | undefined;
+}
+
+export interface HeartbeatDependencies extends DialerDependencies, HeartbeatState {
+  readonly onResponse: (sample: HeartbeatSample) => void;
   /** Called when the peer reports the results of probes that `askToProbe` asked for. */
   readonly onProbed?: (results: readonly ProbeResult[]) => void;
   /** The peer has proof that this node's store was put back to an earlier state. */
   readonly onSetBack?: (reason: string) => void;
-  /** Why the peer's store is older than what has been forgotten here. `undefined`: it is not. */
-  readonly outdated?: (peer: Hello) => string | undefined;
   /** This node's store is older than what the peer has forgotten. */
   readonly onOutdated?: (reason: string, peer: Hello) => void;
   readonly onOpen?: (peer: Hello) => void;
   /** The channel was refused or broke. Called for every failed attempt. */
   readonly onBroken?: (reason: string, end: ChannelEnd) => void;
-  /** Called once for each different reason for which the peer or this node refuses to talk. */
-  readonly onRejected?: (reason: string) => void;
 }
 
 /** Whom to ask, and how often. */
-export interface HeartbeatOptions {
-  /** The id of the node that must answer at the address. */
-  readonly peer: string;
-  readonly address: { readonly host: string; readonly port: number };
+export interface HeartbeatOptions extends DialTarget {
   /** Default 500 ms. A shorter interval notices failures sooner, but costs a frame each time for each peer. */
   readonly intervalMs?: number;
   /** Longest wait before the first reconnection. Default 100 ms. */
   readonly backoffMsMin?: number;
   /** Longest wait before later reconnections. Default 2 s. */
   readonly backoffMsMax?: number;
-  /** A peer must be connected and greeted within this time. Default 3 s. */
-  readonly helloTimeoutMs?: number;
   /**
    * If no heartbeat was answered on a connection for this long, it is replaced. Default 3 s. After an interruption TCP waits
    * about as long again before it retries, while a new connection tries at once.
@@ -88,9 +78,14 @@ const waitingMax = 256;
  * the present.
  */
 const outstandingMax = 64;
-const rejectionsRemembered = 100;
 /** If a heartbeat timer fires this much too late, this process has stood still. */
 const standstillMs = 1_000;
+
+interface Request {
+  readonly hello?: Hello;
+  readonly regular: boolean;
+  readonly probe?: string[];
+}
 
 interface Sent {
   readonly sequence: number;
@@ -109,56 +104,61 @@ interface Waiting {
 
 /** Asks one peer for signs of life. */
 export class Heartbeat {
-  readonly #dependencies: HeartbeatDependencies;
+  readonly #deps: HeartbeatDependencies;
   readonly #options: Required<HeartbeatOptions>;
-  readonly #backoff: Backoff;
-  readonly #rejections = new Set<string>();
+  readonly #dialer: Dialer<HeartbeatResponse>;
   readonly #outstanding: (Sent | undefined)[] = new Array<Sent | undefined>(outstandingMax).fill(undefined);
-  #stream: FrameStream | undefined;
-  #greeted: Hello | undefined;
-  #writable = false;
   #sequence = 0;
   readonly #waiting = new Set<Waiting>();
   /** When the last heartbeat was answered. */
   #respondedMs = 0;
-  /** The timer for the greeting, or otherwise for the next heartbeat or the next attempt. */
+  /** Sends the regular heartbeats while connected. */
   #timer: Timer | undefined;
-  #closed = false;
-  #malformedFrames = 0;
 
-  constructor(dependencies: HeartbeatDependencies, options: HeartbeatOptions) {
-    this.#dependencies = dependencies;
+  constructor(deps: HeartbeatDependencies, options: HeartbeatOptions) {
+    this.#deps = deps;
     this.#options = {
       intervalMs: 500,
       backoffMsMin: 100,
       backoffMsMax: 2_000,
-      helloTimeoutMs: 3_000,
       silentMsMax: 3_000,
       ...options,
     };
-    this.#backoff = new Backoff(dependencies.env, {
-      msMin: this.#options.backoffMsMin,
-      msMax: this.#options.backoffMsMax,
-    });
+    const { peer, address, backoffMsMin, backoffMsMax } = this.#options;
+    const backoff = new Backoff(deps.env, { msMin: backoffMsMin, msMax: backoffMsMax });
+    this.#dialer = new Dialer(
+      deps,
+      { peer, address, channel: 'control', backoff },
+      {
+        // The handshake is also the first heartbeat, so that a returning peer is up after one round trip.
+        firstFrame: (hello) => {
+          this.#sequence = 0;
+          this.#outstanding.fill(undefined);
+          return this.#nextRequest({ hello, regular: true });
+        },
+        decode: (frame) => HeartbeatResponse.decode(frame),
+        check: (hello) => deps.outdated?.(hello) ?? deps.witness?.setBack(hello),
+        opened: (hello, response) => this.#connected(hello, response),
+        received: (response, hello) => this.#receive(response, hello),
+        ended: (disconnect) => this.#disconnected(disconnect),
+      },
+    );
   }
 
   /** The process that answers on the current connection to the peer's address. `undefined`: none has answered yet. */
   get peer(): Hello | undefined {
-    return this.#greeted;
+    return this.#dialer.peer;
   }
 
   /** Begins to ask, and keeps trying until `close`. */
   start(): void {
-    assert(this.#stream === undefined && !this.#closed, 'a heartbeat is started once');
-    this.#dial();
+    this.#dialer.start();
   }
 
   /** Stops asking. Callers that wait are told that there was no sign of life. */
   close(): void {
-    this.#closed = true;
     this.#timer?.cancel();
-    this.#stream?.close();
-    this.#stream = undefined;
+    this.#dialer.close();
     const waiting = [...this.#waiting];
     this.#waiting.clear();
     for (const { timer, done } of waiting) {
@@ -172,8 +172,8 @@ export class Heartbeat {
    * after `timeoutMs`. Returns false if too many callers wait already. Then it never calls back.
    */
   probe(timeoutMs: number, done: (reached: boolean) => void): boolean {
-    if (this.#closed || this.#waiting.size >= waitingMax) return false;
-    const { env } = this.#dependencies;
+    if (this.#dialer.isClosed || this.#waiting.size >= waitingMax) return false;
+    const { env } = this.#deps;
     const waiting: Waiting = {
       sinceMs: env.clock.monotonicMs(),
       timer: env.timers.after(timeoutMs, () => {
@@ -183,99 +183,49 @@ export class Heartbeat {
       done,
     };
     this.#waiting.add(waiting);
-    if (this.#greeted !== undefined) this.#send(undefined, { regular: false });
+    if (this.peer !== undefined) this.#send({ regular: false });
     else this.redial();
     return true;
   }
 
   /** Asks the peer to probe these nodes, at most 16. The results go to `onProbed`. False: the peer cannot be asked now. */
   askToProbe(nodes: readonly string[]): boolean {
-    if (this.#greeted === undefined || !this.#writable) return false;
-    this.#send(undefined, { regular: false, probe: nodes.slice(0, probesMax) });
+    if (this.peer === undefined || !this.#dialer.isWritable) return false;
+    this.#send({ regular: false, probe: nodes.slice(0, probesMax) });
     return true;
   }
 
   /** The caller knows that the peer is there, so the next attempt comes after the shortest pause. Like `PeerLink.redial`. */
   redial(): void {
-    this.#backoff.reset();
-    if (this.#stream !== undefined || this.#closed || this.#timer === undefined) return;
-    this.#dialAfter(this.#backoff.next());
+    this.#dialer.redial();
   }
 
-  /** Invalid frames. Each of them ended its stream. */
-  get malformedFrames(): number {
-    return this.#malformedFrames;
+  #send(request: Request): void {
+    const frame = this.#nextRequest(request);
+    // Heartbeats that the stream can't take are dropped, because they would only wait behind each other.
+    if (this.#dialer.isWritable) this.#dialer.send(frame);
   }
 
-  #dialAfter(delayMs: number): void {
-    this.#timer?.cancel();
-    this.#timer = this.#dependencies.env.timers.after(delayMs, () => this.#dial());
-  }
-
-  #dial(): void {
-    const { network, env } = this.#dependencies;
-    const stream = network.dial({ ...this.#options.address, node: this.#options.peer }, 'control');
-    this.#stream = stream;
-    this.#greeted = undefined;
-    this.#writable = true;
-    this.#sequence = 0;
-    this.#outstanding.fill(undefined);
-    this.#timer = env.timers.after(this.#options.helloTimeoutMs, () =>
-      this.#abandon(`no greeting from ${this.#address()} in ${this.#options.helloTimeoutMs} ms`),
-    );
-    stream.onFrame((frame) => {
-      if (this.#stream === stream) this.#receive(frame);
-    });
-    stream.onDrain(() => {
-      if (this.#stream === stream) this.#writable = true;
-    });
-    stream.onClose((error) => {
-      if (this.#stream !== stream) return;
-      const stopping = error === undefined && this.#greeted !== undefined;
-      this.#broken(
-        error?.message ?? `${this.#address()} closed the stream`,
-        stopping ? 'stopping' : 'broken',
-      );
-    });
-    this.#send(this.#dependencies.hello(), { regular: true });
-  }
-
-  /** The greeting is the first heartbeat, so that a returned peer is up after one round trip. */
-  #send(
-    hello: Hello | undefined,
-    { regular, probe = [] }: { readonly regular: boolean; readonly probe?: string[] },
-  ): void {
-    const { env, hybridMicros, storedMark } = this.#dependencies;
+  #nextRequest({ hello, regular, probe = [] }: Request): Uint8Array {
+    const { env, hybridMicros, storedMark } = this.#deps;
     const sequence = ++this.#sequence;
     const { clock } = env;
     const sent = { sequence, regular, monotonicMs: clock.monotonicMs(), wallMicros: clock.wallMicros() };
     this.#outstanding[sequence % outstandingMax] = sent;
     const request = { sequence, sentAt: hybridMicros(), hello, storedMark: storedMark?.() ?? 0, probe };
-    const frame = HeartbeatRequest.encode(request).finish();
-    // If the stream takes nothing now, more heartbeats would only wait behind each other.
-    if (this.#writable) this.#writable = this.#stream?.send(frame) ?? false;
+    return HeartbeatRequest.encode(request).finish();
   }
 
-  #receive(frame: Uint8Array): void {
-    let response: HeartbeatResponse;
-    try {
-      response = HeartbeatResponse.decode(frame);
-    } catch (error) {
-      this.#malformedFrames++;
-      this.#abandon(`${this.#address()} sent a frame that does not decode: ${(error as Error).message}`);
-      return;
-    }
-    const peer = this.#greeted ?? this.#handshakeFrom(response);
-    if (peer === undefined) return;
-    this.#dependencies.witness?.heard(peer, response.storedMark);
-    this.#dependencies.marks?.answered(peer, response.storedMark);
-    if (response.probed.length > 0) this.#dependencies.onProbed?.(response.probed.slice(0, probesMax));
+  #receive(response: HeartbeatResponse, peer: Hello): void {
+    this.#deps.witness?.heard(peer, response.storedMark);
+    this.#deps.marks?.answered(peer, response.storedMark);
+    if (response.probed.length > 0) this.#deps.onProbed?.(response.probed.slice(0, probesMax));
     const sent = this.#outstanding[response.sequence % outstandingMax];
     // The answer is too old, or does not belong to a heartbeat that was sent. It says nothing about the present.
     if (sent === undefined || sent.sequence !== response.sequence) return;
     this.#outstanding[response.sequence % outstandingMax] = undefined;
-    this.#respondedMs = this.#dependencies.env.clock.monotonicMs();
-    const { env, onResponse } = this.#dependencies;
+    this.#respondedMs = this.#deps.env.clock.monotonicMs();
+    const { env, onResponse } = this.#deps;
     const middleMicros = (sent.wallMicros + env.clock.wallMicros()) / 2;
     onResponse({
       roundTripMs: env.clock.monotonicMs() - sent.monotonicMs,
@@ -292,46 +242,31 @@ export class Heartbeat {
     }
   }
 
-  #handshakeFrom({ hello }: HeartbeatResponse): Hello | undefined {
-    if (hello === undefined) {
-      this.#malformedFrames++;
-      this.#abandon(`${this.#address()} sent a first frame that is not the answer to the greeting`);
-      return undefined;
-    }
-    const { peer } = this.#options;
-    let rejection = rejectionIn(hello, { peer, address: this.#address(), own: this.#dependencies.hello() });
-    // This node judges the peer's store, although the peer has accepted this node.
-    if (rejection === undefined && hello.self !== undefined) {
-      const { outdated, witness } = this.#dependencies;
-      rejection = outdated?.(hello.self) ?? witness?.setBack(hello.self);
-    }
-    if (rejection !== undefined || hello.self === undefined) {
-      const reason = rejection ?? 'no self';
-      if (!this.#rejections.has(reason) && this.#rejections.size < rejectionsRemembered) {
-        this.#rejections.add(reason);
-        this.#dependencies.onRejected?.(reason);
-      }
-      // This answer stops this node's store for good, so it counts only if it comes from the peer itself.
-      const { clusterId } = this.#dependencies.hello();
-      const isPeer = hello.self?.nodeId === this.#options.peer && hello.self.clusterId === clusterId;
-      const peer = isPeer ? hello.self : undefined;
-      if (peer !== undefined && hello.outdated) this.#dependencies.onOutdated?.(reason, peer);
-      else if (peer !== undefined && hello.setBack) this.#dependencies.onSetBack?.(reason);
-      this.#abandon(`refused: ${reason}`, peer === undefined ? 'broken' : 'refused');
-      return undefined;
-    }
-    this.#greeted = hello.self;
-    this.#backoff.reset();
-    this.#dependencies.onOpen?.(hello.self);
+  #connected(peer: Hello, response: HeartbeatResponse): void {
+    this.#deps.onOpen?.(peer);
     this.#beat();
-    // The greeting was sent before these callers began to wait, so its answer is no sign of life for them.
-    if (this.#waiting.size > 0) this.#send(undefined, { regular: false });
-    return hello.self;
+    // The handshake was sent before these callers began to wait, so its response doesn't count for them.
+    if (this.#waiting.size > 0) this.#send({ regular: false });
+    this.#receive(response, peer);
+  }
+
+  #disconnected({ message, reply, isGraceful }: Disconnect): void {
+    const { hello, onOutdated, onSetBack, onBroken } = this.#deps;
+    this.#timer?.cancel();
+    if (reply === undefined) {
+      onBroken?.(message, isGraceful ? 'stopping' : 'broken');
+      return;
+    }
+    // A rejection can stop this node's store permanently, so it counts only if it comes from the dialed peer.
+    const { self: sender } = reply;
+    const isFromPeer = sender?.nodeId === this.#options.peer && sender.clusterId === hello().clusterId;
+    if (isFromPeer && reply.outdated) onOutdated?.(message, sender);
+    else if (isFromPeer && reply.setBack) onSetBack?.(message);
+    if (!this.#dialer.isClosed) onBroken?.(`refused: ${message}`, isFromPeer ? 'refused' : 'broken');
   }
 
   #beat(): void {
-    this.#timer?.cancel();
-    const { env } = this.#dependencies;
+    const { env } = this.#deps;
     this.#respondedMs = env.clock.monotonicMs();
     let lastMs = this.#respondedMs;
     this.#timer = env.timers.every(this.#options.intervalMs, () => {
@@ -340,27 +275,9 @@ export class Heartbeat {
       if (nowMs - lastMs > this.#options.intervalMs + standstillMs) this.#respondedMs = nowMs;
       lastMs = nowMs;
       const silentMs = nowMs - this.#respondedMs;
-      if (silentMs < this.#options.silentMsMax) this.#send(undefined, { regular: true });
-      else this.#abandon(`${this.#address()} has answered no heartbeat for ${Math.round(silentMs)} ms`);
+      const message = `${this.#dialer.address} has answered no heartbeat for ${Math.round(silentMs)} ms`;
+      if (silentMs < this.#options.silentMsMax) this.#send({ regular: true });
+      else this.#dialer.disconnect({ reason: 'silent', message });
     });
-  }
-
-  #abandon(reason: string, end: ChannelEnd = 'broken'): void {
-    const stream = this.#stream;
-    this.#broken(reason, end);
-    stream?.close();
-  }
-
-  #broken(reason: string, end: ChannelEnd): void {
-    this.#stream = undefined;
-    this.#greeted = undefined;
-    this.#timer?.cancel();
-    if (this.#closed) return;
-    this.#dialAfter(this.#backoff.next());
-    this.#dependencies.onBroken?.(reason, end);
-  }
-
-  #address(): string {
-    return `${this.#options.address.host}:${this.#options.address.port}`;
   }
 }

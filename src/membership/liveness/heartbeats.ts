@@ -13,7 +13,7 @@ import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Admit } from '../../peer-link/hello.ts';
 import { StoreWitness } from '../store-witness.ts';
 import { StoredMarks } from '../stored-watermarks.ts';
-import { Heartbeat } from './heartbeat.ts';
+import { Heartbeat, type HeartbeatDependencies, type HeartbeatState } from './heartbeat.ts';
 import { HeartbeatServer } from './heartbeat-server.ts';
 import type { AccrualLiveness } from './liveness.ts';
 
@@ -27,7 +27,6 @@ export interface HeartbeatsDependencies {
   readonly detector: AccrualLiveness;
   /** The mark that this node's store holds on stable storage. */
   readonly storedMark: () => number;
-  /** See `rejectionOf`. */
   readonly admit: Admit;
   /** A peer has proof that this node's store was put back to an earlier state. */
   readonly onSetBack: (reason: string) => void;
@@ -62,13 +61,13 @@ interface Listening {
 }
 
 export class Heartbeats {
-  /** Finds stores of peers that were put back to an earlier state. */
-  readonly witness: StoreWitness = new StoreWitness();
+  readonly #witness = new StoreWitness();
   readonly #deps: HeartbeatsDependencies;
   readonly #events: HeartbeatsEvents;
   readonly #config: Config;
   readonly #marks = new StoredMarks();
   readonly #listening = new Map<string, Listening>();
+  readonly #state: Required<HeartbeatState>;
   readonly #server: HeartbeatServer;
   #isRunning = false;
 
@@ -78,20 +77,18 @@ export class Heartbeats {
     this.#config = config;
     const { env, hello, layout, clock, outdated, onMismatch, storedMark } = dependencies;
     for (const known of dependencies.knownMarks) {
-      this.witness.remember(known.replicaId, known.generation, known.mark);
+      this.#witness.remember(known.replicaId, known.generation, known.mark);
       this.#marks.heard({ ...known, formerReplicaId: 0, openedAtMark: 0 }, known.mark);
     }
+    const hybridMicros = (): number => clock.now;
+    this.#state = { hybridMicros, storedMark, outdated, witness: this.#witness, marks: this.#marks };
     this.#server = new HeartbeatServer({
+      ...this.#state,
       env,
       hello,
       isMember: (id) => layout.isMember(id),
       admit: dependencies.admit,
       onMismatch,
-      hybridMicros: () => clock.now,
-      witness: this.witness,
-      outdated,
-      marks: this.#marks,
-      storedMark,
       probe: (node, done) => {
         // Shorter than the asking node waits, so that it gets a "no" and knows that this helper works.
         const timeoutMs = probeShare * config.failureDetector.probeTimeoutMs;
@@ -120,7 +117,7 @@ export class Heartbeats {
   /** The node is no longer a member. The store witness remembers its store, which may come back under another name. */
   forget(node: NodeId): void {
     this.#marks.forget(node);
-    this.#server.recheck();
+    this.#server.acceptor.closeNonMembers();
   }
 
   start(): void {
@@ -130,7 +127,7 @@ export class Heartbeats {
 
   close(): void {
     // This comes first, because a heartbeat that is closed says no to callers that wait for a sign of life.
-    this.#server.close();
+    this.#server.acceptor.closeAll();
     for (const { heartbeat } of this.#listening.values()) heartbeat.close();
   }
 
@@ -138,6 +135,10 @@ export class Heartbeats {
   accept(stream: FrameStream): void {
     this.#server.accept(stream);
   }
+
+  /** Returns the reason to reject a peer's store, if it is outdated or was rolled back. */
+  readonly checkStore = (peer: Hello): string | undefined =>
+    this.#deps.outdated(peer) ?? this.#witness.setBack(peer);
 
   /** The peer is there: see `Heartbeat.redial`. */
   redial(node: NodeId): void {
@@ -160,22 +161,18 @@ export class Heartbeats {
   }
 
   #heartbeatTo({ id, host, peerPort }: MemberConfig): Heartbeat {
-    const { env, network, hello, clock, detector, storedMark, onSetBack, outdated, onOutdated } = this.#deps;
+    const { env, network, hello, clock, detector, onSetBack, onOutdated } = this.#deps;
     const { peers, heartbeat, failureDetector } = this.#config;
     return new Heartbeat(
       {
         network,
         env,
         hello,
-        hybridMicros: () => clock.now,
-        storedMark,
-        witness: this.witness,
-        marks: this.#marks,
+        ...this.#state,
         onProbed: (results) => {
           for (const { nodeId, reachable } of results) detector.probed(nodeId, id, reachable);
         },
         onSetBack,
-        outdated,
         onOutdated,
         onResponse: (sample) => {
           detector.heartbeatResponded(id, sample);
@@ -190,7 +187,7 @@ export class Heartbeats {
           this.#events.broken(id, end === 'stopping');
           detector.channelBroken(id, 'control', reason, end === 'refused');
         },
-      },
+      } satisfies Required<HeartbeatDependencies>,
       {
         peer: id,
         address: { host, port: peerPort },

@@ -4,9 +4,9 @@ import { afterEach, beforeEach } from 'vitest';
 import type { Env } from '../../../src/env/env.ts';
 import type { FrameStream, Listener, Network, PeerChannel } from '../../../src/env/network.ts';
 import type { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import type { PeerLinkOptions } from '../../../src/peer-link/link-options.ts';
 import type { CallBody, CallOutcome, ReplyBody } from '../../../src/peer-link/peer-calls.ts';
-import type { PeerConnectionDependencies, PeerLinkOptions } from '../../../src/peer-link/peer-connection.ts';
-import { PeerLink } from '../../../src/peer-link/peer-link.ts';
+import { PeerLink, type PeerLinkDependencies } from '../../../src/peer-link/peer-link.ts';
 import { PeerServer } from '../../../src/peer-link/peer-server.ts';
 import type {
   CallContext,
@@ -58,7 +58,7 @@ export interface NetworkBed {
   ): Promise<{ server: PeerServer; listener: Listener; route: Route }>;
   link(
     address: Address,
-    dependencies?: Partial<PeerConnectionDependencies>,
+    dependencies?: Partial<PeerLinkDependencies>,
     options?: Partial<PeerLinkOptions>,
   ): PeerLink;
 }
@@ -116,7 +116,7 @@ export function networkBed(open: () => Promise<NetworkHarness>): NetworkBed {
 
   function link(
     address: Address,
-    dependencies: Partial<PeerConnectionDependencies> = {},
+    dependencies: Partial<PeerLinkDependencies> = {},
     options: Partial<PeerLinkOptions> = {},
   ): PeerLink {
     const made = new PeerLink(

@@ -64,7 +64,6 @@ export function heartbeatWorld(latencyMs = 3): HeartbeatWorld {
           onResponse: (sample) => samples.push(sample),
           onOpen: (peer) => events.push(`open ${peer.nodeId}`),
           onBroken: (reason) => events.push(`broken ${reason}`),
-          onRejected: (reason) => events.push(`refused ${reason}`),
           ...change,
         },
         { peer: 'n2', address: { host, port } },

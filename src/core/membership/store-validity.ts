@@ -1,0 +1,65 @@
+/** The rules for when a node may use its data directory, and when it must give the directory up. */
+
+import type { ClusterMap } from '../cluster-map/cluster-map.ts';
+import { hasTransferredAllData } from '../cluster-map/removal.ts';
+import type { NodeId } from '../identity.ts';
+
+/** A store's replica ID, and the ID under which its data was written before it was copied or rolled back (0 if there is none). */
+export interface StoreIds {
+  readonly replicaId: number;
+  readonly formerReplicaId: number;
+}
+
+/** Whether the cluster has declared a store lost. Its data must not come back, even under a new replica ID. */
+export function isLost(
+  { lost }: Pick<ClusterMap, 'lost'>,
+  { replicaId, formerReplicaId }: StoreIds,
+): boolean {
+  return lost.includes(replicaId) || lost.includes(formerReplicaId);
+}
+
+/** Returns why a node must stop using its store now that `map` has replaced `before`, or `undefined` if the store is still valid. */
+export function exclusionBy(
+  map: ClusterMap,
+  before: ClusterMap,
+  node: { readonly id: NodeId; readonly isMember: boolean; readonly store: StoreIds },
+): 'lost' | 'removed' | undefined {
+  if (node.isMember) return isLost(map, node.store) ? 'lost' : undefined;
+  // A node that has left cleanly exits without an error.
+  return hasTransferredAllData(node.id, map, before) ? undefined : 'removed';
+}
+
+/**
+ * Whether a node must discard its store and rebuild it, after a peer has rejected the store as outdated.
+ *
+ * A store that was declared lost must not come back empty automatically, because several such stores could form a quorum that
+ * reports existing keys as absent. A newer map may declare this store lost, so the node never decides while it is behind the peer.
+ */
+export function mustDiscard(
+  map: Pick<ClusterMap, 'number' | 'lost'>,
+  own: StoreIds,
+  peerMapNumber: number,
+): boolean {
+  return peerMapNumber <= map.number && !isLost(map, own);
+}
+
+/** The nodes that must accept a store before it serves any request, and the end of a log message that explains why. */
+export function judgesOf(
+  store: { readonly former: object | undefined; readonly layoutWitnesses: readonly NodeId[] },
+  layout: { readonly sharingNodes: ReadonlySet<NodeId> },
+): { readonly judges: ReadonlySet<NodeId>; readonly assessment: string } {
+  if (store.former === undefined && store.layoutWitnesses.length > 0) {
+    return {
+      judges: new Set(store.layoutWitnesses),
+      assessment:
+        'are up under the same configuration. It has no data and was started under another layout than before, and a node that has ' +
+        'data refuses to. If they do not start, stop all nodes and undo the change of members, zones, weights or replication',
+    };
+  }
+  return {
+    judges: store.former === undefined ? new Set() : layout.sharingNodes,
+    assessment:
+      'have seen that its data, which came under another replica id, are not older than deletions that were forgotten. If one of them ' +
+      'will not come back, stop this node, and start it with an empty data directory',
+  };
+}

@@ -1,0 +1,55 @@
+/** Builds the handshake with which this node introduces itself to its peers. */
+
+import { softwareVersion } from '../config/software-version.ts';
+import { encodeAddress } from '../core/cluster-map/member-address.ts';
+import { tokenText } from '../core/layout/token.ts';
+import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import { compatibilityOf } from '../peer-link/compatibility.ts';
+import type { IdentityStore } from '../storage/stores/identity-store.ts';
+
+/** Returns functions for the current handshake and for the digest of its whole configuration. `reads` is the newest readable format. */
+export function ownHello(
+  layout: ClusterLayout,
+  identity: Pick<IdentityStore, 'format' | 'replicaId' | 'openedAtMark' | 'former'>,
+  { clusterId, generation, reads }: Pick<Hello, 'clusterId' | 'generation'> & { readonly reads: number },
+): { readonly hello: () => Hello; readonly layoutDigest: () => string } {
+  const address = encodeAddress(layout.self);
+  const digestOf = (text: string): string => tokenText(layout.hash64(Buffer.from(text)));
+  // The digests are cached, because a cluster exchanges many handshakes.
+  let cached = { text: '', whole: '', withoutAddresses: '' };
+  const digests = (): typeof cached => {
+    const text = layout.map.origin;
+    if (text !== cached.text)
+      cached = { text, whole: digestOf(text), withoutAddresses: digestOf(withoutAddresses(text)) };
+    return cached;
+  };
+  return {
+    layoutDigest: () => digests().whole,
+    hello: () => ({
+      ...compatibilityOf({ holds: identity.format, reads }),
+      clusterId,
+      nodeId: layout.self.id,
+      replicaId: identity.replicaId,
+      // The cluster map may have been created from a different configuration than this node's file.
+      configuration: layout.map.origin,
+      softwareVersion,
+      generation,
+      openedAtMark: identity.openedAtMark,
+      formerReplicaId: identity.former?.replicaId ?? 0,
+      formerMark: identity.former?.mark ?? 0,
+      // Version 1 is omitted, so that an older release sees the same handshake as its own.
+      mapNumber: layout.version === 1 ? 0 : layout.version,
+      address,
+      layoutDigest: digests().withoutAddresses,
+    }),
+  };
+}
+
+/** Removes the addresses of members from a canonical configuration. */
+function withoutAddresses(configuration: string): string {
+  const fields = ['host', 'client_port', 'peer_port', 'http_port'];
+  return JSON.stringify(JSON.parse(configuration), (key, value: unknown) =>
+    fields.includes(key) ? undefined : value,
+  );
+}

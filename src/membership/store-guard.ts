@@ -1,0 +1,71 @@
+/** Applies the rules in `core/membership/store-validity.ts`: stops this node's store, and rejects the invalid stores of peers. */
+
+import { type NodeId, nodeId } from '../core/identity.ts';
+import { exclusionBy, isLost, mustDiscard, type StoreIds } from '../core/membership/store-validity.ts';
+import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { Logger } from '../observe/log.ts';
+import { EngineError } from '../storage/engine.ts';
+import type { IdentityStore } from '../storage/stores/identity-store.ts';
+import type { HeartbeatsDependencies } from './liveness/heartbeats.ts';
+
+export interface StoreGuardDependencies {
+  readonly log: Logger;
+  readonly layout: ClusterLayout;
+  readonly identity: Pick<IdentityStore, 'replicaId' | 'former' | 'suspend' | 'outdate' | 'retire'>;
+  /** Records a peer's store, and returns the reason to reject it if it predates garbage-collected deletions. */
+  readonly exchangeLog: { greeted(node: NodeId, store: Hello): string | undefined };
+  /** Fetches a peer's newer cluster map. */
+  readonly learnFrom: (node: NodeId) => Promise<void> | undefined;
+  /** Called for every peer whose store is neither lost nor outdated. */
+  readonly onValidStore: (peer: Hello) => void;
+}
+
+/** Starts checking each new cluster map, and returns the handlers for the handshake. */
+export function guardStore(
+  deps: StoreGuardDependencies,
+): Pick<HeartbeatsDependencies, 'outdated' | 'onSetBack' | 'onOutdated'> {
+  const { log, layout, identity, exchangeLog, learnFrom, onValidStore } = deps;
+  const onFailed = (error: unknown): void =>
+    log.error({ error }, 'the store could not note why it must not go on');
+  const ownStore = (): StoreIds => ({
+    replicaId: identity.replicaId,
+    formerReplicaId: identity.former?.replicaId ?? 0,
+  });
+  layout.onChange((map, before) => {
+    const { id } = layout.self;
+    const exclusion = exclusionBy(map, before, { id, isMember: layout.isMember(id), store: ownStore() });
+    if (exclusion === undefined) return;
+    const message =
+      exclusion === 'lost'
+        ? `${id} was declared lost, and its data must not come back: start it with an empty data directory`
+        : `${id} was removed from ${map.clusterId} while it was unreachable. If it was declared lost, the cluster does not have the ` +
+          'writes that only this node received. To add the node again, start it with an empty data directory and --join';
+    identity.suspend(new EngineError('left-behind', message)).catch(onFailed);
+  });
+  return {
+    outdated: (peer) => {
+      if (isLost(layout.map, peer))
+        return `the data of ${peer.nodeId} are those of a node that the cluster has removed or given up: others have taken its place`;
+      const reason = exchangeLog.greeted(nodeId(peer.nodeId), peer);
+      if (reason === undefined) onValidStore(peer);
+      return reason;
+    },
+    onSetBack: (reason) => {
+      const message = `${reason}. Start the node again: it takes a new replica id and goes on with what it has`;
+      identity.retire(new EngineError('set-back', message)).catch(onFailed);
+    },
+    onOutdated: (reason, peer) => {
+      // When two parts of a cluster have declared each other lost, neither can make the other discard its data.
+      if (isLost(layout.map, peer)) return;
+      const decide = (): void => {
+        if (!mustDiscard(layout.map, ownStore(), peer.mapNumber)) return;
+        const message = `${reason}. Start the node again: it sets its data directory aside, comes back empty and is rebuilt from its peers`;
+        identity.outdate(new EngineError('outdated', message)).catch(onFailed);
+      };
+      // If the map can't be fetched, the peer's next rejection leads to another attempt.
+      if (peer.mapNumber > layout.version) void learnFrom(nodeId(peer.nodeId))?.then(decide);
+      else decide();
+    },
+  };
+}

@@ -1,0 +1,110 @@
+/** The accepting side of every peer channel: limits the number of streams, and performs the handshake (`hello.ts`) on each. */
+
+import type { Env, Timer } from '../env/env.ts';
+import type { FrameStream } from '../env/network.ts';
+import type { Hello, HelloReply } from '../gen/kindred/peer/v1/peer.ts';
+import { type Admit, handshakeTimeoutMs, rejectionOf } from './hello.ts';
+
+export interface AcceptorDependencies {
+  readonly env: Env;
+  /** Returns this node's current handshake. */
+  readonly hello: () => Hello;
+  readonly isMember: (nodeId: string) => boolean;
+  readonly admit?: Admit | undefined;
+  /** Called for a caller that fails the common checks, unless its certificate belongs to another node. */
+  readonly onMismatch?: (hello: Hello) => void;
+}
+
+export interface AcceptorOptions {
+  /** A caller must send its handshake within this time. */
+  readonly helloTimeoutMs?: number;
+  /** The maximum number of streams, including those without a handshake. Default 4,096. */
+  readonly streamsMax?: number;
+}
+
+/** A channel's own reason to reject a caller. The flags order the caller to stop using its store. */
+export type Rejection = Pick<HelloReply, 'refusal'> & Partial<Pick<HelloReply, 'setBack' | 'outdated'>>;
+
+/** Tracks the incoming streams of one channel. The channel reads and writes their frames. */
+export class Acceptor {
+  readonly #deps: AcceptorDependencies;
+  readonly #options: Required<AcceptorOptions>;
+  readonly #streams = new Map<FrameStream, { readonly timer: Timer; caller?: Hello }>();
+
+  constructor(deps: AcceptorDependencies, options: AcceptorOptions = {}) {
+    this.#deps = deps;
+    this.#options = { helloTimeoutMs: handshakeTimeoutMs, streamsMax: 4_096, ...options };
+  }
+
+  /** The number of open streams. */
+  get size(): number {
+    return this.#streams.size;
+  }
+
+  /** Starts waiting for the stream's handshake. If there are too many streams, closes it and returns false. */
+  accept(stream: FrameStream): boolean {
+    if (this.#streams.size >= this.#options.streamsMax) {
+      stream.close();
+      return false;
+    }
+    const timer = this.#deps.env.timers.after(this.#options.helloTimeoutMs, () => this.close(stream));
+    this.#streams.set(stream, { timer });
+    stream.onClose(() => this.close(stream));
+    return true;
+  }
+
+  /**
+   * Checks the handshake in a stream's first frame, and returns the reply to send. If the reply is a rejection, the channel must
+   * close the stream after sending it. `check` is the channel's own check of a caller that has passed the common ones.
+   */
+  handshake(
+    stream: FrameStream,
+    hello: Hello | undefined,
+    check?: (caller: Hello) => Rejection | undefined,
+  ): HelloReply {
+    const { hello: own, isMember, admit, onMismatch } = this.#deps;
+    const reject = (rejection: Rejection): HelloReply => ({ ...reply(false, own()), ...rejection });
+    if (hello === undefined) return reject({ refusal: 'the first frame has no hello' });
+    const impostor = stream.impostor?.(hello.nodeId);
+    if (impostor !== undefined) return reject({ refusal: impostor });
+    const mismatch = rejectionOf(hello, own(), isMember) ?? admit?.(hello, own());
+    if (mismatch !== undefined) {
+      onMismatch?.(hello);
+      return reject({ refusal: mismatch });
+    }
+    const rejection = check?.(hello);
+    if (rejection !== undefined) return reject(rejection);
+    const accepted = this.#streams.get(stream);
+    if (accepted !== undefined) {
+      accepted.timer.cancel();
+      accepted.caller = hello;
+    }
+    return reply(true, own());
+  }
+
+  /** The accepted handshake of a stream, or `undefined` before the handshake and after the stream has closed. */
+  callerOn(stream: FrameStream): Hello | undefined {
+    return this.#streams.get(stream)?.caller;
+  }
+
+  close(stream: FrameStream): void {
+    this.#streams.get(stream)?.timer.cancel();
+    this.#streams.delete(stream);
+    stream.close();
+  }
+
+  /** Closes the streams of nodes that have left the cluster. */
+  closeNonMembers(): void {
+    for (const [stream, { caller }] of this.#streams) {
+      if (caller !== undefined && !this.#deps.isMember(caller.nodeId)) this.close(stream);
+    }
+  }
+
+  closeAll(): void {
+    for (const stream of this.#streams.keys()) this.close(stream);
+  }
+}
+
+function reply(accepted: boolean, self: Hello): HelloReply {
+  return { accepted, refusal: '', self, setBack: false, outdated: false };
+}

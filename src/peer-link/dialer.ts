@@ -1,0 +1,218 @@
+/** The dialing side of every peer channel: connects, performs the handshake (`hello.ts`), and reconnects when the stream ends. */
+
+import { assert } from '../core/assert.ts';
+import type { Backoff } from '../env/backoff.ts';
+import type { Env, Timer } from '../env/env.ts';
+import type { FrameStream, Network, NetworkError, PeerChannel } from '../env/network.ts';
+import type { Hello, HelloReply } from '../gen/kindred/peer/v1/peer.ts';
+import { handshakeTimeoutMs, rejectionIn } from './hello.ts';
+
+export interface DialerDependencies {
+  readonly network: Network;
+  readonly env: Env;
+  /** Returns this node's current handshake. */
+  readonly hello: () => Hello;
+}
+
+/** The node that must respond, and its address. */
+export interface DialTarget {
+  readonly peer: string;
+  readonly address: { readonly host: string; readonly port: number };
+}
+
+export interface DialerOptions extends DialTarget {
+  readonly channel: PeerChannel;
+  /** Limits connecting and the handshake together. */
+  readonly helloTimeoutMs?: number | undefined;
+  /** The delays between attempts. Without it, the dialer closes when its first stream ends. */
+  readonly backoff?: Backoff;
+  /** If set, the attempt after a rejection comes within half to all of this time, instead of after the backoff delay. */
+  readonly rejectedRetryMs?: number;
+}
+
+/** Why there is no connection. */
+export type DisconnectReason =
+  | 'unreachable' // Nothing listens at the address.
+  | 'reset' // The stream broke, or the peer closed it.
+  | 'refused' // One of the two nodes rejected the other.
+  | 'malformed' // The peer sent an invalid frame.
+  | 'silent' // The peer didn't respond in time.
+  | 'closed'; // This node closed the link.
+
+/** How an attempt or an established connection ended. */
+export interface Disconnect {
+  readonly reason: DisconnectReason;
+  readonly message: string;
+  /** The peer's response, if the handshake ended in a rejection. */
+  readonly reply?: HelloReply;
+  /** Whether the peer closed an established connection cleanly. */
+  readonly isGraceful?: boolean;
+}
+
+/** The part of a connection that differs between channels. */
+export interface DialedChannel<Response> {
+  /** Returns the first frame of a new stream, which must carry `hello`. */
+  firstFrame(hello: Hello): Uint8Array;
+  /** Throws if the frame is invalid. */
+  decode(frame: Uint8Array): Response;
+  /** The channel's own check of a peer that has passed the common ones. Returns the reason to reject the peer. */
+  check?(peer: Hello): string | undefined;
+  /** Called with the response that completed the handshake. */
+  opened(peer: Hello, response: Response): void;
+  /** Called with each later response. */
+  received(response: Response, peer: Hello): void;
+  /** Called when an established stream accepts frames again. */
+  drained?(): void;
+  /** Called for every failed attempt and lost connection, after the next attempt has been scheduled. `close` doesn't call it. */
+  ended(disconnect: Disconnect): void;
+}
+
+/** Maintains one outgoing connection to one peer. */
+export class Dialer<Response extends { readonly hello?: HelloReply | undefined }> {
+  /** The peer's `host:port`, for messages. */
+  readonly address: string;
+  readonly #deps: DialerDependencies;
+  readonly #options: DialerOptions;
+  readonly #channel: DialedChannel<Response>;
+  #stream: FrameStream | undefined;
+  #peer: Hello | undefined;
+  /** Limits the handshake while there is a stream, and otherwise starts the next attempt. */
+  #timer: Timer | undefined;
+  #isWritable = false;
+  #isClosed = false;
+
+  constructor(deps: DialerDependencies, options: DialerOptions, channel: DialedChannel<Response>) {
+    this.#deps = deps;
+    this.#options = options;
+    this.#channel = channel;
+    this.address = `${options.address.host}:${options.address.port}`;
+  }
+
+  /** The handshake of the process at the other end, or `undefined` while no connection is established. */
+  get peer(): Hello | undefined {
+    return this.#peer;
+  }
+
+  /** Whether there is a stream with room for another frame. */
+  get isWritable(): boolean {
+    return this.#isWritable;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  start(): void {
+    assert(this.#timer === undefined && !this.#isClosed, 'a dialer is started once');
+    this.#dial();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#detach()?.close();
+  }
+
+  /** Shortens the wait for the next attempt, because the peer is known to be reachable. */
+  redial(): void {
+    const { backoff } = this.#options;
+    backoff?.reset();
+    const isWaiting = this.#timer !== undefined && this.#stream === undefined && !this.#isClosed;
+    if (isWaiting && backoff !== undefined) this.#dialAfter(backoff.next());
+  }
+
+  send(frame: Uint8Array): void {
+    this.#isWritable = this.#stream?.send(frame) ?? false;
+  }
+
+  /** Closes the current stream and schedules the next attempt. */
+  disconnect(disconnect: Disconnect): void {
+    const stream = this.#detach();
+    if (stream === undefined) return;
+    const { backoff, rejectedRetryMs } = this.#options;
+    if (backoff === undefined) this.#isClosed = true;
+    else if (disconnect.reason === 'refused' && rejectedRetryMs !== undefined)
+      this.#dialAfter(rejectedRetryMs * (0.5 + this.#deps.env.random.fraction() / 2));
+    else this.#dialAfter(backoff.next());
+    this.#channel.ended(disconnect);
+    stream.close();
+  }
+
+  /** Disconnects because of a protocol violation. `what` describes the frame that the peer sent. */
+  malformed(what: string): void {
+    this.disconnect({ reason: 'malformed', message: `${this.address} sent ${what}` });
+  }
+
+  #dialAfter(delayMs: number): void {
+    this.#timer?.cancel();
+    this.#timer = this.#deps.env.timers.after(delayMs, () => this.#dial());
+  }
+
+  #dial(): void {
+    const { network, env, hello } = this.#deps;
+    const { peer, address, channel, helloTimeoutMs = handshakeTimeoutMs } = this.#options;
+    const stream = network.dial({ ...address, node: peer }, channel);
+    this.#stream = stream;
+    this.#timer = env.timers.after(helloTimeoutMs, () => {
+      const message = `no handshake from ${this.address} in ${helloTimeoutMs} ms`;
+      this.disconnect({ reason: 'silent', message });
+    });
+    stream.onFrame((frame) => {
+      if (this.#stream === stream) this.#receive(frame);
+    });
+    stream.onDrain(() => {
+      if (this.#stream !== stream) return;
+      this.#isWritable = true;
+      if (this.#peer !== undefined) this.#channel.drained?.();
+    });
+    stream.onClose((error) => {
+      if (this.#stream === stream) this.#streamClosed(error);
+    });
+    this.send(this.#channel.firstFrame(hello()));
+  }
+
+  #receive(frame: Uint8Array): void {
+    let response: Response;
+    try {
+      response = this.#channel.decode(frame);
+    } catch (error) {
+      this.malformed(`a frame that does not decode: ${(error as Error).message}`);
+      return;
+    }
+    if (this.#peer !== undefined) this.#channel.received(response, this.#peer);
+    else if (response.hello !== undefined) this.#finishHandshake(response.hello, response);
+    else this.malformed('a first frame that is not a handshake response');
+  }
+
+  #finishHandshake(reply: HelloReply, response: Response): void {
+    const expected = { peer: this.#options.peer, address: this.address, own: this.#deps.hello() };
+    // `rejectionIn` rejects a reply that doesn't identify its sender.
+    const peer = reply.self as Hello;
+    const rejection = rejectionIn(reply, expected) ?? this.#channel.check?.(peer);
+    if (rejection !== undefined) {
+      this.disconnect({ reason: 'refused', message: rejection, reply });
+      return;
+    }
+    this.#timer?.cancel();
+    this.#options.backoff?.reset();
+    this.#peer = peer;
+    this.#channel.opened(peer, response);
+  }
+
+  #streamClosed(error: NetworkError | undefined): void {
+    this.disconnect({
+      reason: error?.code === 'unreachable' ? 'unreachable' : 'reset',
+      message: error?.message ?? `${this.address} closed the stream`,
+      isGraceful: error === undefined && this.#peer !== undefined,
+    });
+  }
+
+  /** Forgets the current stream and returns it. */
+  #detach(): FrameStream | undefined {
+    const stream = this.#stream;
+    this.#timer?.cancel();
+    this.#stream = undefined;
+    this.#peer = undefined;
+    this.#isWritable = false;
+    return stream;
+  }
+}
