@@ -3,6 +3,9 @@
  * https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
  */
 
+import { status } from '@grpc/grpc-js';
+import { prefixBytes } from '../grpc/framing.ts';
+
 const plainTimeout = /^(\d{1,8})([HMSmun])$/;
 const unitMs: Readonly<Record<string, number>> = {
   H: 3_600_000,
@@ -33,3 +36,84 @@ export const ownHeaders: ReadonlySet<string> = new Set([
   'te',
   'content-type',
 ]);
+
+const noBytes: Buffer = Buffer.alloc(0);
+
+/** Collects the single request message of a plain call, and tracks the end of the call. Error messages are those of grpc-js. */
+export abstract class PlainCall {
+  request: Buffer = noBytes;
+  readonly #messageBytesMax: number;
+  /** The first `#receivedBytes` hold what has arrived. Most requests arrive in one piece, which isn't copied. */
+  #received: Buffer = noBytes;
+  #receivedBytes = 0;
+  #onOver: (() => void) | undefined;
+  protected isOver = false;
+
+  constructor(messageBytesMax: number) {
+    this.#messageBytesMax = messageBytesMax;
+  }
+
+  onceOver(listener: () => void): void {
+    if (this.isOver) listener();
+    else this.#onOver = listener;
+  }
+
+  /** Called when the stream has closed. */
+  over(): void {
+    this.isOver = true;
+    this.#received = noBytes;
+    const listener = this.#onOver;
+    this.#onOver = undefined;
+    listener?.();
+  }
+
+  /** Fails the call without passing its request to a handler. */
+  protected abstract reject(code: status, details: string): void;
+
+  /** Adds bytes of the request. Returns whether more are expected. */
+  protected receive(bytes: Buffer): boolean {
+    if (this.#receivedBytes === 0) this.#received = bytes;
+    else this.#append(bytes);
+    this.#receivedBytes += bytes.length;
+    if (this.#receivedBytes < prefixBytes) return true;
+    const announced = this.#received.readUInt32BE(1);
+    if (announced > this.#messageBytesMax) {
+      const details = `Received message larger than max (${announced} vs. ${this.#messageBytesMax})`;
+      return this.#discard(status.RESOURCE_EXHAUSTED, details);
+    }
+    if (this.#receivedBytes > prefixBytes + announced)
+      return this.#discard(status.UNIMPLEMENTED, 'Received a second request message for a unary method');
+    return this.#receivedBytes < prefixBytes + announced;
+  }
+
+  /** Sets `request` after the last bytes have arrived. If they aren't a valid message, rejects the call and returns false. */
+  protected finishRequest(): boolean {
+    const all = this.#received.subarray(0, this.#receivedBytes);
+    this.#received = noBytes;
+    if (all.length < prefixBytes || all.length < prefixBytes + all.readUInt32BE(1))
+      return this.#discard(status.UNIMPLEMENTED, 'Received no request message for a unary method');
+    if (all[0] !== 0)
+      return this.#discard(status.INTERNAL, 'Received a compressed message without a grpc-encoding');
+    this.request = all.subarray(prefixBytes);
+    return true;
+  }
+
+  /** All frames share one array, because a frame may have a single byte. Each byte is copied a few times at most. */
+  #append(bytes: Buffer): void {
+    const needed = this.#receivedBytes + bytes.length;
+    if (this.#received.length < needed) {
+      const whole = this.#receivedBytes < prefixBytes ? needed : prefixBytes + this.#received.readUInt32BE(1);
+      const larger = Buffer.allocUnsafe(Math.max(needed, Math.min(whole, 2 * this.#received.length)));
+      this.#received.copy(larger, 0, 0, this.#receivedBytes);
+      this.#received = larger;
+    }
+    bytes.copy(this.#received, this.#receivedBytes);
+  }
+
+  #discard(code: status, details: string): false {
+    this.#received = noBytes;
+    this.#receivedBytes = 0;
+    this.reject(code, details);
+    return false;
+  }
+}

@@ -7,14 +7,15 @@
 import { createServer, type Server as NetServer, type Socket } from 'node:net';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import type { LimitConfig, ListenConfig, TimeoutConfig } from '../config/config.ts';
+import type { ServeStream } from '../http2/server-connection.ts';
 import type { Gate } from '../tls/gate.ts';
+import { failureBlock } from './failure-block.ts';
 import { type HandlerDependencies, handlerParts } from './handlers/handler-parts.ts';
 import { unaryCalls } from './handlers/unary-call.ts';
 import { Health } from './health.ts';
-import type { CallRoutes, TakeUnaryCall } from './incoming-call.ts';
+import { type CallRoutes, previousAttemptsHeader, type TakeUnaryCall } from './incoming-call.ts';
 import type { Method } from './method.ts';
 import { reflectionServices } from './reflection.ts';
-import { rejectedCalls } from './rejected-caller.ts';
 import { routesOf } from './routes.ts';
 import type { Service } from './service.ts';
 import { grpcJsStreams } from './transports/grpc-js-stream.ts';
@@ -113,10 +114,12 @@ export async function startServer(
     options.http2 === 'own'
       ? ownCarrier(dependencies, grpc, own, routes, options)
       : nodeCarrier(dependencies, grpc, { routes, endStreamsOf }, options);
+  /** Fails every call on a rejected connection with the reason for the rejection. */
   const reject = (socket: Socket, problem: string): void => {
-    const calls = rejectedCalls((path, isRetry) =>
-      parts.failures.rejectCaller(methods.get(path), problem, isRetry),
-    );
+    const calls: ServeStream = (stream, { path, fields }) => {
+      const isRetry = fields.some(({ name, value }) => name === previousAttemptsHeader && Number(value) > 0);
+      stream.respond(failureBlock(parts.failures.rejectCaller(methods.get(path), problem, isRetry)), true);
+    };
     own.accept(socket, calls, rejectedAgeMs);
   };
   const { gate } = dependencies;

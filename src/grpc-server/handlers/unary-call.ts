@@ -5,15 +5,15 @@
  * No timer ends a call at its deadline. The node gives up before, and the client resets the stream when it stops waiting.
  */
 
-import { type StatusObject, status } from '@grpc/grpc-js';
+import type { StatusObject, status } from '@grpc/grpc-js';
 import type { Clock } from '../../env/env.ts';
-import { frameMessage, prefixBytes } from '../../grpc/framing.ts';
+import { frameMessage } from '../../grpc/framing.ts';
 import { RepeatedFields } from '../../http2/hpack-encoder.ts';
 import type { RequestHead } from '../../http2/request-head.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { Http2Stream, Session, StreamReceiver } from '../../http2/stream.ts';
 import { failureBlock, responseFields } from '../failure-block.ts';
-import { isPlainType, ownHeaders, timeoutMsOf } from '../grpc-protocol.ts';
+import { isPlainType, ownHeaders, PlainCall, timeoutMsOf } from '../grpc-protocol.ts';
 import {
   type CallRoutes,
   type CallStream,
@@ -97,8 +97,6 @@ function unaryPlan(
   return isGrpc ? { path, take, rejectUnread, timeoutMs, headerBytes, isRetry, shown } : undefined;
 }
 
-const noBytes: Buffer = Buffer.alloc(0);
-
 const responseHeading = new RepeatedFields(responseFields);
 const okTrailers = new RepeatedFields([
   ['grpc-status', '0'],
@@ -111,82 +109,29 @@ interface UnaryCallDependencies {
   readonly clock: Clock;
 }
 
-class UnaryCall implements IncomingUnaryCall, StreamReceiver, CallStream {
-  request: Buffer = noBytes;
+class UnaryCall extends PlainCall implements IncomingUnaryCall, StreamReceiver, CallStream {
   readonly #stream: Http2Stream;
   readonly #session: Session;
   readonly #plan: UnaryPlan;
   readonly #arrivedEpochMs: number;
-  readonly #messageBytesMax: number;
-  /** The part of the request that has arrived, in the first `#receivedBytes`. Most requests arrive at once. */
-  #received: Buffer = noBytes;
-  #receivedBytes = 0;
   #responded = false;
-  #over = false;
-  #onOver: (() => void) | undefined;
 
   constructor({ stream, session, clock }: UnaryCallDependencies, plan: UnaryPlan, messageBytesMax: number) {
+    super(messageBytesMax);
     this.#stream = stream;
     this.#session = session;
     this.#plan = plan;
     this.#arrivedEpochMs = clock.wallMicros() / 1000;
-    this.#messageBytesMax = messageBytesMax;
   }
 
   // ---- the request ----
 
   body(bytes: Buffer): void {
-    if (this.#responded) return;
-    if (this.#receivedBytes === 0) this.#received = bytes;
-    else this.#append(bytes);
-    this.#receivedBytes += bytes.length;
-    if (this.#receivedBytes < prefixBytes) {
-      this.#stream.credit(bytes.length);
-      return;
-    }
-    const announced = this.#received.readUInt32BE(1);
-    if (announced > this.#messageBytesMax) {
-      this.#reject(
-        status.RESOURCE_EXHAUSTED,
-        `Received message larger than max (${announced} vs. ${this.#messageBytesMax})`,
-      );
-    } else if (this.#receivedBytes > prefixBytes + announced) {
-      this.#reject(status.UNIMPLEMENTED, 'Received a second request message for a unary method');
-    } else if (this.#receivedBytes < prefixBytes + announced) this.#stream.credit(bytes.length);
-  }
-
-  /** All frames share one array, because a frame may have a single byte. Each byte is copied a few times at most. */
-  #append(bytes: Buffer): void {
-    const needed = this.#receivedBytes + bytes.length;
-    if (this.#received.length < needed) {
-      const whole = this.#receivedBytes < prefixBytes ? needed : prefixBytes + this.#received.readUInt32BE(1);
-      const larger = Buffer.allocUnsafe(Math.max(needed, Math.min(whole, 2 * this.#received.length)));
-      this.#received.copy(larger, 0, 0, this.#receivedBytes);
-      this.#received = larger;
-    }
-    bytes.copy(this.#received, this.#receivedBytes);
+    if (!this.#responded && this.receive(bytes)) this.#stream.credit(bytes.length);
   }
 
   halfClosed(): void {
-    if (this.#responded) return;
-    const all = this.#received.subarray(0, this.#receivedBytes);
-    this.#received = noBytes;
-    if (all.length < prefixBytes || all.length < prefixBytes + all.readUInt32BE(1)) {
-      this.#reject(status.UNIMPLEMENTED, 'Received no request message for a unary method');
-    } else if (all[0] !== 0) {
-      this.#reject(status.INTERNAL, 'Received a compressed message without a grpc-encoding');
-    } else {
-      this.request = all.subarray(prefixBytes);
-      this.#plan.take(this);
-    }
-  }
-
-  over(): void {
-    this.#over = true;
-    this.#received = noBytes;
-    const listener = this.#onOver;
-    this.#onOver = undefined;
-    listener?.();
+    if (!this.#responded && this.finishRequest()) this.#plan.take(this);
   }
 
   // ---- what the handler asks ----
@@ -217,7 +162,7 @@ class UnaryCall implements IncomingUnaryCall, StreamReceiver, CallStream {
    */
   close(code: number): void {
     if (!this.#stream.closed) this.#stream.close(code);
-    else if (!this.#over) this.#session.socket.destroy();
+    else if (!this.isOver) this.#session.socket.destroy();
   }
 
   get cancelled(): boolean {
@@ -234,11 +179,6 @@ class UnaryCall implements IncomingUnaryCall, StreamReceiver, CallStream {
 
   deadlineEpochMs(): number {
     return this.#arrivedEpochMs + this.#plan.timeoutMs;
-  }
-
-  onceOver(listener: () => void): void {
-    if (this.#over) listener();
-    else this.#onOver = listener;
   }
 
   // ---- the answer ----
@@ -261,8 +201,7 @@ class UnaryCall implements IncomingUnaryCall, StreamReceiver, CallStream {
     this.#stream.respond(failureBlock(status), true);
   }
 
-  #reject(code: status, details: string): void {
-    this.#received = noBytes;
+  protected reject(code: status, details: string): void {
     if (this.#responded || this.cancelled) return;
     const { path, isRetry, rejectUnread } = this.#plan;
     this.fail(rejectUnread({ path, isRetry, followsOthers: false, code, details }));

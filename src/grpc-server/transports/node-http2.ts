@@ -13,14 +13,14 @@ import {
   type ServerHttp2Session,
   type ServerHttp2Stream,
 } from 'node:http2';
-import { type Server, type StatusObject, status } from '@grpc/grpc-js';
+import type { Server, StatusObject, status } from '@grpc/grpc-js';
 import { type UploadBudget, uploadWindow } from '../../core/admission/upload-window.ts';
 import type { Env } from '../../env/env.ts';
-import { frameMessage, prefixBytes } from '../../grpc/framing.ts';
+import { frameMessage } from '../../grpc/framing.ts';
 import { endWhenOld } from '../../http2/connection-age.ts';
 import { initialWindow, windowMax } from '../../http2/frame.ts';
 import { connectionWindow } from '../../http2/receive-window.ts';
-import { isPlainType, ownHeaders, timeoutMsOf } from '../grpc-protocol.ts';
+import { isPlainType, ownHeaders, PlainCall, timeoutMsOf } from '../grpc-protocol.ts';
 import {
   type CallRoutes,
   type IncomingUnaryCall,
@@ -144,8 +144,6 @@ function isPlain(headers: IncomingHttpHeaders): boolean {
   return timeout === undefined || timeoutMsOf(timeout as string) !== undefined;
 }
 
-const noBytes = Buffer.alloc(0);
-
 /** The headers in the form that grpc-js uses. */
 const responseHeaders: OutgoingHttpHeaders = {
   ':status': 200,
@@ -156,21 +154,13 @@ const responseHeaders: OutgoingHttpHeaders = {
 const withTrailers = { waitForTrailers: true };
 const okTrailers: OutgoingHttpHeaders = { 'grpc-status': '0', 'grpc-message': 'OK' };
 
-class NodeUnaryCall implements IncomingUnaryCall {
-  request: Buffer = noBytes;
+class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
   readonly stream: ServerHttp2Stream;
   readonly #headers: IncomingHttpHeaders;
   readonly #arrivedEpochMs: number;
-  readonly #messageBytesMax: number;
   readonly #take: TakeUnaryCall;
   readonly #rejectUnread: RejectUnread;
-  /** The first part of the request. Most requests arrive in one. */
-  #received: Buffer | undefined;
-  #more: Buffer[] | undefined;
-  #receivedBytes = 0;
   #responded = false;
-  #over = false;
-  #onOver: (() => void) | undefined;
   #shown: ShownHeaders | undefined;
 
   constructor(
@@ -180,10 +170,10 @@ class NodeUnaryCall implements IncomingUnaryCall {
     messageBytesMax: number,
     take: TakeUnaryCall,
   ) {
+    super(messageBytesMax);
     this.stream = stream;
     this.#headers = headers;
     this.#arrivedEpochMs = env.clock.wallMicros() / 1000;
-    this.#messageBytesMax = messageBytesMax;
     this.#take = take;
     this.#rejectUnread = routes.rejectUnread;
   }
@@ -192,53 +182,16 @@ class NodeUnaryCall implements IncomingUnaryCall {
     const { stream } = this;
     // `close` follows, and ends the call.
     stream.on('error', ignore);
-    stream.on('close', () => this.#closed());
-    stream.on('data', (bytes: Buffer) => this.#receive(bytes));
-    stream.on('end', () => this.#halfClosed());
+    stream.on('close', () => this.over());
+    stream.on('data', (bytes: Buffer) => {
+      if (!this.#responded) this.receive(bytes);
+    });
+    stream.on('end', () => {
+      if (!this.#responded && !this.cancelled && this.finishRequest()) this.#take(this);
+    });
   }
 
-  // ---- the request ----
-
-  #receive(bytes: Buffer): void {
-    if (this.#responded) return;
-    this.#receivedBytes += bytes.length;
-    if (this.#received === undefined) this.#received = bytes;
-    else {
-      this.#more ??= [this.#received];
-      this.#more.push(bytes);
-      // The prefix may arrive in pieces. It is read when it is complete.
-      if (this.#received.length < prefixBytes) this.#received = Buffer.concat(this.#more);
-    }
-    if (this.#received.length < prefixBytes) return;
-    const announced = this.#received.readUInt32BE(1);
-    if (announced > this.#messageBytesMax) {
-      this.#reject(
-        status.RESOURCE_EXHAUSTED,
-        `Received message larger than max (${announced} vs. ${this.#messageBytesMax})`,
-      );
-    } else if (this.#receivedBytes > prefixBytes + announced) {
-      this.#reject(status.UNIMPLEMENTED, 'Received a second request message for a unary method');
-    }
-  }
-
-  #halfClosed(): void {
-    if (this.#responded || this.cancelled) return;
-    const all = this.#more === undefined ? this.#received : Buffer.concat(this.#more);
-    this.#more = undefined;
-    this.#received = undefined;
-    if (all === undefined || all.length < prefixBytes || all.length < prefixBytes + all.readUInt32BE(1)) {
-      this.#reject(status.UNIMPLEMENTED, 'Received no request message for a unary method');
-      return;
-    }
-    if (all[0] !== 0) {
-      this.#reject(status.INTERNAL, 'Received a compressed message without a grpc-encoding');
-      return;
-    }
-    this.request = all.subarray(prefixBytes);
-    this.#take(this);
-  }
-
-  #reject(code: status, details: string): void {
+  protected reject(code: status, details: string): void {
     const path = this.#headers[':path'] as string;
     this.fail(this.#rejectUnread({ path, isRetry: this.isRetry(), followsOthers: false, code, details }));
   }
@@ -255,7 +208,7 @@ class NodeUnaryCall implements IncomingUnaryCall {
   }
 
   get cancelled(): boolean {
-    return this.#over || this.stream.destroyed;
+    return this.isOver || this.stream.destroyed;
   }
 
   headerBytes(): number {
@@ -281,11 +234,6 @@ class NodeUnaryCall implements IncomingUnaryCall {
     return this.#arrivedEpochMs + (timeoutMsOf(timeout) as number);
   }
 
-  onceOver(listener: () => void): void {
-    if (this.#over) listener();
-    else this.#onOver = listener;
-  }
-
   // ---- the answer ----
 
   response(message: Buffer): void {
@@ -308,13 +256,6 @@ class NodeUnaryCall implements IncomingUnaryCall {
       ...metadata.toHttp2Headers(),
     };
     this.stream.respond(headers, { endStream: true });
-  }
-
-  #closed(): void {
-    this.#over = true;
-    const listener = this.#onOver;
-    this.#onOver = undefined;
-    listener?.();
   }
 }
 
