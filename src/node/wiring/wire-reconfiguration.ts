@@ -1,6 +1,5 @@
 /** How the node follows the cluster map, and what it does when owners change. Part of the composition root. */
 
-import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { WaitingNodes } from '../../reconfiguration/cluster-map/waiting-nodes.ts';
 import { ChangePart } from '../../reconfiguration/rebalance/change-part.ts';
@@ -9,7 +8,6 @@ import type { CopyPartitions } from '../../reconfiguration/rebalance/partition-c
 import { UnownedRecords } from '../../reconfiguration/rebalance/unowned-records.ts';
 import { Reconfiguration } from '../../reconfiguration/reconfiguration.ts';
 import type { AntiEntropy } from '../../repair/anti-entropy/anti-entropy.ts';
-import { noCounts } from '../../repair/anti-entropy/exchange-run.ts';
 import type { HintTransfer } from '../../repair/hints/hint-transfer.ts';
 import { findSettledEpoch } from '../../repair/hints/settled-epoch.ts';
 import type { Foundation } from '../foundation.ts';
@@ -37,7 +35,7 @@ export function wireReconfiguration(
     readonly isLevel: () => boolean;
   },
 ): ReconfigurationParts {
-  const { replica, peers, antiEntropy, hints } = parts;
+  const { replica, peers, hints } = parts;
   const { store, trees, recordCache, lateWrites, checked } = replica;
   const { identity } = store;
   const shared = { env, log, layout, store };
@@ -47,13 +45,6 @@ export function wireReconfiguration(
     lateWrites,
     unownedRecords: new UnownedRecords({ ...shared, trees, recordCache }),
     hints: { waitsFor: (signal) => hints.waitsFor(() => signal.aborted) },
-    compare: ({ ownerClass, signal, ...exchange }) => {
-      const options = { scope: 'held', bucket: undefined, dryRun: false, throttle: unthrottled } as const;
-      return antiEntropy.compare(
-        { ...exchange, ...options, replication: ownerClass, isStopped: () => signal.aborted },
-        noCounts(),
-      );
-    },
     settledEpoch: () =>
       findSettledEpoch({
         hints: store.hints,

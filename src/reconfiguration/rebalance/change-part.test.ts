@@ -50,9 +50,11 @@ function partOf(self: string, replication = 3) {
       missing.clear();
       return true;
     },
-    compare: async ({ peer }) => {
-      did.push(`compare ${peer}`);
-      return ends.get(peer) ?? { kind: 'equal' };
+    antiEntropy: {
+      compare: async ({ peer }) => {
+        did.push(`compare ${peer}`);
+        return ends.get(peer) ?? { kind: 'equal' };
+      },
     },
     hints: { waitsFor: async () => hints.for },
     lateWrites: { keysFor: () => undefined, forget: () => {} },

@@ -22,6 +22,7 @@ import type { CopyCounts } from '../../core/cluster-map/copy-sources.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
+import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
 import { Semaphore } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { Env } from '../../env/env.ts';
@@ -35,10 +36,12 @@ import type { LateWrites } from './late-writes.ts';
 import type { CopyPartitions } from './partition-copy.ts';
 import type { UnownedRecords } from './unowned-records.ts';
 
-/** An anti-entropy exchange of all keys of one class that this node shares with a peer: see `ExchangeRequest`. */
+/** An anti-entropy exchange of all keys of one class that this node shares with a peer: see `WantedExchange`. */
 interface Exchange {
   readonly peer: NodeId;
-  readonly ownerClass: OwnerClass;
+  readonly replication: OwnerClass;
+  readonly scope: 'held';
+  readonly throttle: Throttle;
   readonly handsOver: boolean;
   readonly keys: readonly Uint8Array[] | undefined;
   readonly signal: AbortSignal;
@@ -60,7 +63,7 @@ export interface ChangePartDependencies {
   /** See `HintTransfer`. */
   readonly hints: { waitsFor(signal: AbortSignal): Promise<NodeId | undefined> };
   readonly copyPartitions: CopyPartitions;
-  readonly compare: (exchange: Exchange) => Promise<ExchangeEnd>;
+  readonly antiEntropy: { compare(exchange: Exchange): Promise<ExchangeEnd> };
   /** The epoch up to which this node's hints contain no write: see `SettledStore`. */
   readonly settledEpoch: () => Promise<number>;
   readonly diskFree: () => number;
@@ -217,9 +220,10 @@ export class ChangePart implements BackgroundService {
 
   /** Returns whether all exchanges of the step have succeeded. Those that already have under this map aren't repeated. */
   async #compareAll(step: ChangeStep, signal: AbortSignal): Promise<boolean> {
-    const { layout, compare, lateWrites } = this.#deps;
+    const { layout, antiEntropy, lateWrites } = this.#deps;
     const self = layout.self.id;
     const handsOver = step === 'tidy';
+    const options = { scope: 'held', throttle: unthrottled, handsOver, signal } as const;
     let isComplete = true;
     for (const ownerClass of layout.classNumbers) {
       const due = layout
@@ -232,7 +236,7 @@ export class ChangePart implements BackgroundService {
         if (this.#compared.has(name)) continue;
         this.#waitsFor = `a comparison with ${peer}`;
         const keys = handsOver ? this.#lateKeysFor(peer, ownerClass) : undefined;
-        const end = await compare({ peer, ownerClass, handsOver, keys, signal });
+        const end = await antiEntropy.compare({ ...options, peer, replication: ownerClass, keys });
         // For example, a record is corrupt here, and the other replicas may know more about it.
         if (end.kind === 'looked') lateWrites.forget();
         if (signal.aborted) return false;
