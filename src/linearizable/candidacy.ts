@@ -4,23 +4,17 @@
  */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
-import type { NodeId } from '../core/identity.ts';
-import { Leadership } from '../core/linearizable/leadership.ts';
-import type { KnownLeader } from '../core/linearizable/not-leading.ts';
-import { allOwners, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
+import { type KnownLeader, Leadership } from '../core/linearizable/leadership.ts';
+import { allOwners, areSameGroups, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
 import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
 import { roundMax } from '../core/linearizable/stamp.ts';
 import type { Timers } from '../env/env.ts';
 import type { OwnersQueryOptions, OwnersQueryParts, Shown } from './owners-query.ts';
-import { areSameGroups } from './voting-owners.ts';
 
-export interface CandidacyParts extends Pick<OwnersQueryParts, 'self' | 'clock' | 'owners'> {
+export interface CandidacyParts extends Pick<OwnersQueryParts, 'self' | 'clock' | 'owners' | 'client'> {
   /** This process, as it presents itself when it asks for promises. */
   readonly leader: Leader;
-  readonly promiseOf: (place: KeyPartition) => PartitionPromise;
-  readonly isUp: (node: NodeId) => boolean;
-  /** The replica id of a node's present store. `undefined`: it is not up. */
-  readonly storeOf: (node: NodeId) => number | undefined;
+  readonly promises: { get(place: KeyPartition): PartitionPromise };
   readonly timers: Timers;
 }
 
@@ -61,14 +55,17 @@ export class Candidacy {
 
   /** The newest round that this node knows of, with its leader if that is another node that can be reached. */
   get knownLeader(): KnownLeader {
-    const { owners, self, isUp, promiseOf } = this.#parts;
-    const own = promiseOf(this.#place);
+    const { owners, self, client, promises } = this.#parts;
+    const own = promises.get(this.#place);
     const isHeard =
       this.#heard.round > own.round ||
       (this.#heard.round === own.round && (own.leader === undefined || this.#heard.isWon === true));
     const { round, leader } = isHeard ? this.#heard : own;
     const node = leader && owners.nodeOf(leader.store);
-    return { node: node === undefined || node === self || !isUp(node) ? undefined : node, round };
+    return {
+      node: node === undefined || node === self || !client.isResponding(node) ? undefined : node,
+      round,
+    };
   }
 
   /** Whether this node lets others lead now. */
@@ -144,10 +141,10 @@ export class Candidacy {
   }
 
   #isMajorityThere(groups: OwnerGroups): boolean {
-    const { owners, storeOf } = this.#parts;
+    const { owners, client } = this.#parts;
     return isMajority(groups, (store) => {
       const node = owners.nodeOf(store);
-      return node !== undefined && storeOf(node) === store;
+      return node !== undefined && client.storeOf(node) === store;
     });
   }
 }

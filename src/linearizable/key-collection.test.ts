@@ -14,7 +14,7 @@ async function endsAfterLook(changed: ChangedValue): Promise<readonly string[]> 
   env.advance(2 * hourMs);
   const { owners } = parts;
   const collection = new KeyCollection(
-    { env, self: nodeId('n1'), owners, leaders, ownersChange: () => false },
+    { env, self: nodeId('n1'), owners, leaders, layout: { step: undefined } },
     { graceMs: hourMs },
   );
   await collection.collect({ ...coordinator.keyOf(recordKey, 3), bucket }, true);

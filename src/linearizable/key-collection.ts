@@ -3,14 +3,17 @@
  * the node that is to lead.
  */
 
-import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { Asking } from '../core/linearizable/asking.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
+import type { Asking } from '../core/linearizable/key-agreement.ts';
 import { collectDeletion, isCollectable } from '../core/linearizable/key-maintenance.ts';
+import { readRequest } from '../core/linearizable/key-request.ts';
 import { Leadership, type LedKey } from '../core/linearizable/leadership.ts';
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import { serveRequest } from '../core/linearizable/serve-request.ts';
 import type { Env } from '../env/env.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import { type Leaders, quietMsMax } from './leaders.ts';
 import type { VotingOwners } from './voting-owners.ts';
 
@@ -19,14 +22,12 @@ export interface KeyCollectionDependencies {
   readonly self: NodeId;
   readonly owners: Pick<VotingOwners, 'replicasOf'>;
   readonly leaders: Leaders;
-  /** Whether owners are changing. Then nodes other than the owners may hold a key. */
-  readonly ownersChange: () => boolean;
+  readonly layout: Pick<ClusterLayout, 'step'>;
 }
 
 const collectMsMax = 5_000;
 /** A leader with deletions to collect begins another round this often. */
 const roundMsMin = 3_600_000;
-const reading = { condition: undefined, change: undefined, mark: undefined, isRetry: false };
 
 export class KeyCollection {
   readonly #deps: KeyCollectionDependencies;
@@ -43,17 +44,10 @@ export class KeyCollection {
    * Rejects with EngineError.
    */
   async collect(
-    {
-      recordKey,
-      partition,
-      bucket,
-    }: Omit<KeyPartition, 'replication'> & {
-      readonly recordKey: Uint8Array;
-      readonly bucket: { readonly replication: number };
-    },
+    { recordKey, partition, bucket }: Omit<AskedKey, 'replication'> & { readonly bucket: Bucket },
     isForgettable: boolean,
   ): Promise<void> {
-    const { env, self, owners, leaders, ownersChange } = this.#deps;
+    const { env, self, owners, leaders, layout } = this.#deps;
     const { replication } = bucket;
     const key = { recordKey, partition, replication };
     const place = leaders.of(key);
@@ -62,7 +56,8 @@ export class KeyCollection {
     if (!(lead instanceof Leadership)) return;
     let isOfThisRound = false;
     const mayCollect = (deletion: LinearizableRecord): boolean => {
-      if (!isForgettable || ownersChange()) return false;
+      // During a membership change, nodes other than the replicas may hold the key.
+      if (!isForgettable || layout.step !== undefined) return false;
       const isLater = isCollectable(deletion, lead);
       // Values that are alive and will expire one day need no other round.
       isOfThisRound = !isLater && deletion.value === undefined;
@@ -70,7 +65,7 @@ export class KeyCollection {
     };
     function* collectKey(led: Leadership, ledKey: LedKey): Asking<boolean> {
       // The read deletes a value that has expired.
-      const { kind } = yield* serveRequest(led, ledKey, reading, leaders.clockOf(key));
+      const { kind } = yield* serveRequest(led, ledKey, readRequest, leaders.clockOf(key));
       return kind === 'unchanged' && (yield* collectDeletion(led, ledKey, mayCollect));
     }
     await place.execute(lead, key, collectKey, env.clock.monotonicMs() + collectMsMax);

@@ -8,8 +8,8 @@ import {
 } from '../../test/support/services/leading-node.ts';
 import { absentSince, type LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import type { AskedOwner, AskedResponse } from '../core/linearizable/owner-query.ts';
 import { roundOf, stampOf } from '../core/linearizable/stamp.ts';
-import type { AskedOwner, AskedResponse } from './owner-client.ts';
 
 const rejected: AskedResponse = { kind: 'refused', round: 9, leader: undefined };
 const passedOn = { replaces: 0, relay: false };

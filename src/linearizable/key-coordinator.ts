@@ -9,21 +9,26 @@ import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import { OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
-import type { Asking } from '../core/linearizable/asking.ts';
 import { expires, mayHaveExpired } from '../core/linearizable/expiry.ts';
+import type { Asking, ReportedCorruption } from '../core/linearizable/key-agreement.ts';
 import { repairRecord } from '../core/linearizable/key-maintenance.ts';
-import { Leadership, type LedKey } from '../core/linearizable/leadership.ts';
+import {
+  type KnownLeader,
+  Leadership,
+  type LedKey,
+  NotLeadingError,
+} from '../core/linearizable/leadership.ts';
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
-import { type KnownLeader, NotLeadingError } from '../core/linearizable/not-leading.ts';
 import { isMajority } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import { type ServedRequest, serveRequest } from '../core/linearizable/serve-request.ts';
+import { sleep } from '../env/async.ts';
+import { Backoff } from '../env/backoff.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { Env } from '../env/env.ts';
-import type { KeyLed, LeadKey } from '../gen/kindred/peer/v1/peer.ts';
-import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import { type KeyLed, type LeadKey, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from '../peer-link/peer-calls.ts';
-import type { PeerLink } from '../peer-link/peer-link.ts';
+import { type RequestOutcome, typedOutcome } from '../peer-link/peer-request.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { KeyOperation, KeyOperations, KeyReport, KeyResult } from './key-operation.ts';
 import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
@@ -38,13 +43,6 @@ export interface KeyCoordinatorDependencies extends QuorumReadParts {
   readonly partitions: number;
   readonly leaders: Leaders;
   readonly records: Pick<PartitionLeadParts['records'], 'ageMs'>;
-  readonly linkOf: (node: NodeId) => Pick<PeerLink, 'call'>;
-  /** The replica id of a node's present store. `undefined`: it is not up. */
-  readonly storeOf: (node: NodeId) => number | undefined;
-  /** Whether a node has answered recently enough to lead. A node counts as up for longer than that. */
-  readonly isResponding: (node: NodeId) => boolean;
-  /** What an operator must do if these replicas cannot regain a majority automatically. */
-  readonly recoveryAdvice?: (replicas: readonly NodeId[]) => string | undefined;
 }
 
 /** A leader that has been silent for this long counts as dead. */
@@ -52,7 +50,8 @@ const silentMsMax = 1_000;
 /** Even a healthy leader may miss a deadline that is shorter than this. */
 const hurriedMsMax = 250;
 const majorityAdvice = 'A linearizable key needs a majority of its replicas. Try again when more are up';
-const pauseMsMax = 50;
+/** The delays are random, so that nodes that compete for leadership don't retry at the same time. */
+const retryDelays = { msMin: 2, msMax: 50 };
 const nothing = new Uint8Array(0);
 
 /** An operation that another node is to carry out. */
@@ -84,16 +83,15 @@ export class KeyCoordinator implements KeyOperations {
   /** When each node last answered a call to lead. */
   readonly #respondedMs = new Map<NodeId, number>();
   readonly #silences: Deadlines<PassedOperation>;
-  /** Requests that wait for the next map. They share one promise, because that map may never come. */
-  readonly #mapWaits = new Set<() => void>();
-  #isMapAwaited = false;
+  /** Aborted when the next map arrives. The waiting requests share it, because that map may never come. */
+  #mapArrival: AbortController | undefined;
 
   constructor(dependencies: KeyCoordinatorDependencies) {
     this.#deps = dependencies;
-    const { owners, isResponding: isUp } = dependencies;
+    const { owners, client } = dependencies;
     this.#routes = new LeaderRoutes({
       ...dependencies,
-      isUp,
+      isUp: (node) => client.isResponding(node),
       replicasOf: (place) => owners.replicasOf(place),
     });
     this.#silences = new Deadlines(dependencies.env, ({ key, route, sentMs }) => {
@@ -114,13 +112,7 @@ export class KeyCoordinator implements KeyOperations {
   async #executeRead(operation: KeyOperation): Promise<KeyResult> {
     if (operation.isRepaired === true) {
       const { recordKey, bucket, deadlineMs } = operation;
-      await this.tend(
-        recordKey,
-        bucket.replication,
-        repairRecord,
-        { damagedStore: 0, damage: 0 },
-        deadlineMs,
-      );
+      await this.tend(recordKey, bucket.replication, repairRecord, undefined, deadlineMs);
     }
     if (operation.isLeaderNeeded !== true) {
       const result = await this.#read(operation);
@@ -135,14 +127,15 @@ export class KeyCoordinator implements KeyOperations {
   async tend(
     recordKey: Uint8Array,
     replication: number,
-    begin: (lead: Leadership, key: LedKey) => Asking<boolean>,
-    call: Pick<LeadKey, 'damagedStore' | 'damage'>,
+    begin: typeof repairRecord,
+    corruption: ReportedCorruption | undefined,
     deadlineMs: number,
   ): Promise<void> {
     const key = this.keyOf(recordKey, replication);
     const route = this.#routes.to(key);
     if (route === undefined || route.relay) return;
     if (route.node !== this.#deps.self) {
+      const call = { damagedStore: corruption?.owner ?? 0, damage: corruption?.damage ?? 0 };
       const asked = { ...call, operation: nothing, key: recordKey, replaces: route.replaces, relay: false };
       const led = await this.#askLeader(key, route, asked, deadlineMs);
       if (led.kind === 'not-leading') this.#routes.named(key, route.node, led.leader);
@@ -155,7 +148,7 @@ export class KeyCoordinator implements KeyOperations {
   async tendHere(
     key: AskedKey,
     replaces: number,
-    begin: (lead: Leadership, key: LedKey) => Asking<boolean>,
+    begin: typeof repairRecord,
     deadlineMs: number,
   ): Promise<KnownLeader | undefined> {
     const partition = this.#deps.leaders.of(key);
@@ -197,8 +190,12 @@ export class KeyCoordinator implements KeyOperations {
     const { deadlineMs, passedOn, request } = operation;
     if (!owners.areNamed) await this.#nextMap(deadlineMs);
     const key = this.keyOf(operation.recordKey, operation.bucket.replication);
+    let backoff: Backoff | undefined;
     for (let attempt = 0; ; attempt++) {
-      if (attempt > 0) await this.#pause(attempt);
+      if (attempt > 0) {
+        backoff ??= new Backoff(env, retryDelays);
+        await backoff.wait(env.timers);
+      }
       this.#requireMajority(key);
       if (env.clock.monotonicMs() >= deadlineMs) throw this.#tooLate(operation);
       const route = this.#routes.to(key);
@@ -302,7 +299,7 @@ export class KeyCoordinator implements KeyOperations {
     value: LeadKey,
     deadlineMs: number,
   ): Promise<Led<Uint8Array>> {
-    const { env, linkOf, layout } = this.#deps;
+    const { env, peers, layout } = this.#deps;
     const { node } = route;
     const sentMs = env.clock.monotonicMs();
     // A little less than the time that is left, so that the other node's answer arrives before this node gives up.
@@ -314,27 +311,27 @@ export class KeyCoordinator implements KeyOperations {
         const isExcused = timeoutMs < hurriedMsMax || (this.#respondedMs.get(node) ?? 0) > sentMs;
         // A short call that timed out stays in `#silences`. Otherwise short calls alone would never reveal a dead leader.
         if (outcome.kind !== 'timed-out' || timeoutMs >= hurriedMsMax) this.#silences.delete(passed);
-        const led = ledOf(outcome, isExcused);
+        const led = ledOf(typedOutcome('leadKey', outcome), isExcused);
         if (outcome.kind === 'reply') this.#respondedMs.set(node, env.clock.monotonicMs());
         if (led.kind === 'led' && !route.relay) this.#routes.led(key, node);
         resolve(led);
       };
-      linkOf(node).call({ $case: 'leadKey', value }, timeoutMs, responded, layout.version);
+      peers.link(node).call({ $case: 'leadKey', value }, timeoutMs, responded, layout.version);
     });
   }
 
   /** Throws OperationError if too few owners are up for a decision. */
   #requireMajority(key: AskedKey): void {
-    const { owners, isUp, storeOf } = this.#deps;
+    const { owners, peers, client } = this.#deps;
     const groups = owners.groupsOf(key);
     const isThere = (store: number): boolean => {
       const node = owners.nodeOf(store);
-      return node !== undefined && isUp(node) && storeOf(node) === store;
+      return node !== undefined && peers.isUp(node) && client.storeOf(node) === store;
     };
     if (isMajority(groups, isThere)) return;
     const lacking = groups.find((group) => !isMajority([group], isThere)) ?? [];
     const alive = lacking.filter(isThere).length;
-    const advice = this.#deps.recoveryAdvice?.(owners.replicasOf(key)) ?? majorityAdvice;
+    const advice = client.recoveryAdvice(owners.replicasOf(key)) ?? majorityAdvice;
     const required = quorumOf(lacking.length);
     throw new OperationError({ kind: 'not-enough-replicas', required, alive, advice });
   }
@@ -342,28 +339,14 @@ export class KeyCoordinator implements KeyOperations {
   /** A new cluster with linearizable buckets gets a map with their voters as soon as all members are up. */
   #nextMap(deadlineMs: number): Promise<void> {
     const { env, layout } = this.#deps;
-    return new Promise((resolve) => {
-      const end = (): void => {
-        timer.cancel();
-        this.#mapWaits.delete(end);
-        resolve();
-      };
-      const timer = env.timers.after(Math.max(0, deadlineMs - env.clock.monotonicMs()), end);
-      this.#mapWaits.add(end);
-      if (this.#isMapAwaited) return;
-      this.#isMapAwaited = true;
+    if (this.#mapArrival === undefined) {
+      this.#mapArrival = new AbortController();
       void layout.reached(layout.version + 1).then(() => {
-        this.#isMapAwaited = false;
-        for (const each of [...this.#mapWaits]) each();
+        this.#mapArrival?.abort();
+        this.#mapArrival = undefined;
       });
-    });
-  }
-
-  /** Nodes that compete for the lead wait for different times. */
-  #pause(attempt: number): Promise<void> {
-    const { timers, random } = this.#deps.env;
-    const longestMs = Math.min(pauseMsMax, 2 ** attempt);
-    return new Promise((resolve) => timers.after(random.fraction() * longestMs, resolve));
+    }
+    return sleep(env.timers, Math.max(0, deadlineMs - env.clock.monotonicMs()), this.#mapArrival.signal);
   }
 
   #tooLate({ request }: KeyOperation): OperationError {
@@ -374,14 +357,14 @@ export class KeyCoordinator implements KeyOperations {
   }
 
   #unknown({ recordKey, bucket, request }: KeyOperation, responded: number): OperationError {
-    const { owners, isUp } = this.#deps;
+    const { owners, peers } = this.#deps;
     const replicas = owners.replicasOf(this.keyOf(recordKey, bucket.replication));
     return new OperationError({
       kind: 'quorum-timeout',
       outcome: 'unknown',
       isIdKept: request.mark !== undefined,
       required: quorumOf(replicas.length),
-      alive: replicas.filter(isUp).length,
+      alive: replicas.filter((node) => peers.isUp(node)).length,
       answered: responded,
       failures: [],
     });
@@ -402,7 +385,7 @@ function storageFailed(error: unknown): never {
 }
 
 /** `isExcused`: see `Led`. */
-function ledOf(outcome: CallOutcome, isExcused: boolean): Led<Uint8Array> {
+function ledOf(outcome: RequestOutcome<'leadKey'>, isExcused: boolean): Led<Uint8Array> {
   switch (outcome.kind) {
     case 'not-sent':
       return { kind: 'refused' };
@@ -410,11 +393,10 @@ function ledOf(outcome: CallOutcome, isExcused: boolean): Led<Uint8Array> {
       return { kind: 'lost' };
     case 'timed-out':
       return { kind: outcome.sent ? 'lost' : 'refused', isExcused };
-    case 'reply': {
-      const { reply } = outcome;
-      if (reply.$case === 'keyLed') return ledResponse(reply.value);
-      if (reply.$case !== 'error') return { kind: 'lost' };
-      const { kind } = reply.value;
+    case 'reply':
+      return ledResponse(outcome.value);
+    case 'error': {
+      const { kind } = outcome.error;
       if (kind === ReplicaError_Kind.KIND_WRONG_LAYOUT) return { kind: 'misplaced' };
       if (kind === ReplicaError_Kind.KIND_EXPIRED) return { kind: 'refused', isExcused };
       return { kind: kind === ReplicaError_Kind.KIND_STORAGE_FAILED ? 'lost' : 'refused' };

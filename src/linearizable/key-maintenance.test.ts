@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { putOperation } from '../../test/support/services/leading-node.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
+import { silentLogger } from '../observe/log.ts';
 import { KeyMaintenance } from './key-maintenance.ts';
 
 test('a record that cannot be mended now is not tried again and again', async () => {
@@ -10,22 +12,18 @@ test('a record that cannot be mended now is not tried again and again', async ()
   const tended: number[] = [];
   const maintenance: KeyMaintenance = new KeyMaintenance({
     env,
-    coordinator: {
-      tend: async (_recordKey, _replication, _begin, { damage: corruption }) => {
-        tended.push(corruption);
+    keyCoordinator: {
+      tend: async (_recordKey, _replication, _begin, corruption) => {
+        tended.push(corruption?.damage ?? 0);
         // This node's own store has the record, and reports it to this node as the leader.
         maintenance.damaged(key, 3);
         maintenance.damaged(key, 3, { owner: 1, damage: 7 });
       },
       tendHere: () => expect.unreachable(),
-      keyOf: () => expect.unreachable(),
     },
-    ...{
-      throttle: unthrottled,
-      isKept: () => true,
-      isCopying: () => false,
-      onError: () => expect.unreachable(),
-    },
+    throttle: unthrottled,
+    layout: { bucketOf: () => putOperation.bucket, step: undefined },
+    log: silentLogger(),
   });
   const settled = () => new Promise((resolve) => setImmediate(resolve));
   maintenance.damaged(key, 3);

@@ -5,25 +5,25 @@
  * Nobody waits for this. What fails is found again by the next comparison or the next read.
  */
 
-import type { ReportedCorruption } from '../core/linearizable/asking.ts';
+import type { ReportedCorruption } from '../core/linearizable/key-agreement.ts';
 import { repairRecord, rewriteRecord } from '../core/linearizable/key-maintenance.ts';
+import type { KnownLeader } from '../core/linearizable/leadership.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { Env } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { LeadKey } from '../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { Logger } from '../observe/log.ts';
+import { logFailure } from '../storage/log-failure.ts';
 import type { KeyCoordinator } from './key-coordinator.ts';
 
 export interface KeyMaintenanceDependencies {
   readonly env: Pick<Env, 'clock'>;
-  readonly coordinator: Pick<KeyCoordinator, 'tend' | 'tendHere' | 'keyOf'>;
+  readonly keyCoordinator: Pick<KeyCoordinator, 'tend' | 'tendHere'>;
   readonly throttle: Throttle;
-  /** Whether the bucket of a key still exists. */
-  readonly isKept: (recordKey: Uint8Array) => boolean;
-  /** Whether next owners are still copying what the present owners hold, and are not asked yet. */
-  readonly isCopying: () => boolean;
-  /** Either the store has failed and told its own listeners, or there is a bug. */
-  readonly onError: (error: unknown) => void;
+  readonly layout: Pick<ClusterLayout, 'bucketOf' | 'step'>;
+  readonly log: Logger;
 }
 
 interface Waiting {
@@ -48,9 +48,10 @@ export class KeyMaintenance {
     this.#deps = dependencies;
   }
 
-  /** The number of keys that wait. */
-  get pending(): number {
-    return this.#waiting.size;
+  /** This node's store has found a corrupt record, which may be in any bucket. */
+  foundCorrupt(recordKey: Uint8Array): void {
+    const bucket = this.#deps.layout.bucketOf(recordKey);
+    if (bucket?.conflictPolicy === 'linearizable') this.damaged(recordKey, bucket.replication);
   }
 
   /**
@@ -79,18 +80,17 @@ export class KeyMaintenance {
   }
 
   /** Does this for another node, if this node leads the key or may lead it. Otherwise resolves with the leader. */
-  async lead(
-    { key: recordKey, replaces, damagedStore: owner, damage: corruption }: LeadKey,
-    replication: number,
-  ): ReturnType<KeyCoordinator['tendHere']> {
-    const { coordinator } = this.#deps;
-    const key: AskedKey = coordinator.keyOf(new Uint8Array(recordKey), replication);
+  lead(
+    key: AskedKey,
+    { replaces, damagedStore: owner, damage: corruption }: LeadKey,
+  ): Promise<KnownLeader | undefined> {
     const begin = this.#begin(owner === 0 ? undefined : { owner, damage: corruption });
-    return await coordinator.tendHere(key, replaces, begin, this.#deadlineMs);
+    return this.#deps.keyCoordinator.tendHere(key, replaces, begin, this.#deadlineMs);
   }
 
   #begin(corruption: ReportedCorruption | undefined): typeof repairRecord {
-    if (corruption === undefined && !this.#deps.isCopying()) return repairRecord;
+    // In the copy phase the leader doesn't ask the new replicas yet, so it can't tell whether they have the record.
+    if (corruption === undefined && this.#deps.layout.step !== 'copy') return repairRecord;
     return (lead, key) => rewriteRecord(lead, key, corruption);
   }
 
@@ -114,19 +114,24 @@ export class KeyMaintenance {
 
   async #worker(): Promise<void> {
     this.#workers++;
-    const { coordinator, throttle, isKept, onError } = this.#deps;
+    const { keyCoordinator, throttle, layout, log } = this.#deps;
     try {
       for (const [name, { recordKey, replication, damage: corruption }] of this.#waiting) {
         this.#waiting.delete(name);
         await throttle.take(1, 0);
         // This node's own store may have dropped the deleted bucket already, and would take the key back.
-        if (!isKept(recordKey)) continue;
+        if (layout.bucketOf(recordKey)?.conflictPolicy !== 'linearizable') continue;
         this.#remember(name, corruption !== undefined);
-        const told = { damagedStore: corruption?.owner ?? 0, damage: corruption?.damage ?? 0 };
-        await coordinator.tend(recordKey, replication, this.#begin(corruption), told, this.#deadlineMs);
+        await keyCoordinator.tend(
+          recordKey,
+          replication,
+          this.#begin(corruption),
+          corruption,
+          this.#deadlineMs,
+        );
       }
     } catch (error) {
-      onError(error);
+      logFailure(log, 'repair of a linearizable key')(error);
     } finally {
       this.#workers--;
     }

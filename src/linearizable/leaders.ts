@@ -4,12 +4,16 @@ import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { PartitionTable } from '../core/layout/partition-table.ts';
 import type { ExpiryClock } from '../core/linearizable/expiry.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
+import type { BackgroundService } from '../env/background-service.ts';
+import { Deadlines } from '../env/deadlines.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { bytesOfName } from '../env/key-name.ts';
 import { KeyWaits } from './key-waits.ts';
+import type { OwnersQuery } from './owners-query.ts';
 import { majorityMsMax, PartitionLead, type PartitionLeadParts } from './partition-lead.ts';
 
-export interface LeadersDependencies extends Omit<PartitionLeadParts, 'onWaiting' | 'timers' | 'waits'> {
+export interface LeadersDependencies
+  extends Omit<PartitionLeadParts, 'onWaiting' | 'clock' | 'timers' | 'waits' | 'queries'> {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   /** Called now and then for a key that a majority may not hold, though nobody writes it now. The leader has to write it again. */
   readonly onUnsettled: (key: Pick<AskedKey, 'recordKey' | 'replication'>) => void;
@@ -22,20 +26,26 @@ const cleanupMs = 60_000;
 /** How long a leader that ends its round waits for requests that have begun. */
 export const quietMsMax = 100;
 
-export class Leaders {
+export class Leaders implements BackgroundService {
   readonly #deps: LeadersDependencies;
   readonly #parts: PartitionLeadParts;
   readonly #partitions = new PartitionTable<PartitionLead>();
   #waiting: PartitionLead[] = [];
   #watchTimer: Timer | undefined;
   #cleanupTimer: Timer | undefined;
-  #closed = false;
+  #isStopped = false;
 
   constructor(dependencies: LeadersDependencies) {
     this.#deps = dependencies;
-    const { env, onUnsettled: _, ...parts } = dependencies;
-    const waits = new KeyWaits(env);
-    this.#parts = { ...parts, timers: env.timers, waits, onWaiting: (lead) => this.#watch(lead) };
+    const { env } = dependencies;
+    this.#parts = {
+      ...dependencies,
+      clock: env.clock,
+      timers: env.timers,
+      waits: new KeyWaits(env),
+      queries: new Deadlines<OwnersQuery>(env, (query) => query.end()),
+      onWaiting: (lead) => this.#watch(lead),
+    };
   }
 
   of(place: KeyPartition): PartitionLead {
@@ -87,14 +97,18 @@ export class Leaders {
   }
 
   close(): void {
-    this.#closed = true;
+    this.stop();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
     this.#watchTimer?.cancel();
     this.#cleanupTimer?.cancel();
   }
 
   #watch(lead: PartitionLead): void {
     this.#waiting.push(lead);
-    if (this.#watchTimer !== undefined || this.#closed) return;
+    if (this.#watchTimer !== undefined || this.#isStopped) return;
     this.#watchTimer = this.#deps.env.timers.every(watchMs, () => {
       this.#waiting = this.#waiting.filter((each) => each.watch());
       if (this.#waiting.length > 0) return;
@@ -111,11 +125,11 @@ export class Leaders {
   }
 
   #handBack(): void {
-    const { owners, self, isUp } = this.#deps;
+    const { owners, self, client } = this.#deps;
     for (const lead of this.#partitions.values()) {
       if (lead.present === undefined) continue;
       const [first] = owners.replicasOf(lead.place);
-      if (first !== undefined && first !== self && isUp(first))
+      if (first !== undefined && first !== self && client.isResponding(first))
         void lead.endQuietly('handed-back', quietMsMax);
     }
   }

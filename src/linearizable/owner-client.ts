@@ -1,78 +1,86 @@
 /** An owner of linearizable keys, as a leader or a reader sees it: this node itself, or another one behind its link. */
 
-import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
+import { keyRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
 import type { Queued } from '../core/coordinator/write-outcome.ts';
-import type { AskedKey, OwnerQuery, OwnerReply, PromiseQuery } from '../core/linearizable/owner-query.ts';
+import type { NodeId } from '../core/identity.ts';
+import type { AskedOwner, AskedResponse, OwnerReply, OwnRecords } from '../core/linearizable/owner-query.ts';
 import { SharedWait } from '../core/shared-wait.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { PeerLink } from '../peer-link/peer-link.ts';
+import { EngineError } from '../storage/engine.ts';
+import { askPeer } from './peer-owner.ts';
 
-/** A question to one store. A promise applies to all keys of the partition. */
-export interface AskedOwner {
-  readonly key: AskedKey;
-  readonly store: number;
-  readonly query: OwnerQuery | PromiseQuery;
-}
-
-export type AskedResponse =
-  | OwnerReply
-  /** The owner serves by another cluster map. It did nothing. */
-  | { readonly kind: 'wrong-layout' }
-  /** The owner is there, and did nothing because it has too much to do. */
-  | { readonly kind: 'busy' }
-  /** The owner may have done what it was asked, unless `isSent` is false. */
-  | { readonly kind: 'unanswered'; readonly isSent: boolean };
-
-export interface OwnerClient {
-  /** `done` is called once, possibly before this returns. `placedBy`: the number of the map by which the owners were found. */
-  ask(asked: AskedOwner, timeoutMs: number, done: (response: AskedResponse) => void, placedBy: number): void;
-}
-
-/** This node's own store. All methods throw EngineError. */
-export interface OwnRecords {
-  promise(place: KeyPartition, query: PromiseQuery): Queued<OwnerReply>;
-  response(key: AskedKey, query: OwnerQuery): Queued<OwnerReply>;
-}
+type Respond = (response: AskedResponse) => void;
 
 const wrongLayout: AskedResponse = { kind: 'wrong-layout' };
 const lost: AskedResponse = { kind: 'unanswered', isSent: true };
 
-export interface OwnOwnerDependencies {
-  readonly records: OwnRecords;
-  /** The replica id of this node's store. */
-  readonly store: number;
-  /** The number of the map by which this node serves now. */
-  readonly serving: () => number;
-  /** Whether the disk has failed. Then the store's own listeners stop the node. */
-  readonly isStorageFailure: (error: unknown) => boolean;
+/** A node that has missed this many heartbeats does not lead. */
+const heartbeatsMissed = 2.5;
+
+/** The other members. `Peers` in production. */
+export interface OwnerPeers {
+  isUp(node: NodeId): boolean;
+  latencyMs(node: NodeId): number;
+  heartbeatAgoMs(node: NodeId): number | undefined;
+  link(node: NodeId): Pick<PeerLink, 'call' | 'peer'>;
 }
 
-/** This node. */
-export class OwnOwner implements OwnerClient {
-  readonly #deps: OwnOwnerDependencies;
-  readonly #storing = new SharedWait<{
-    readonly done: (response: AskedResponse) => void;
-    readonly response: AskedResponse;
-  }>(({ done, response }, error) => done(error === undefined ? response : lost));
+export interface OwnerClientDependencies {
+  readonly self: NodeId;
+  readonly layout: Pick<ClusterLayout, 'serving' | 'map'>;
+  readonly peers: OwnerPeers;
+  readonly records: OwnRecords;
+  /** The replica ID of this node's store. */
+  readonly store: number;
+  readonly heartbeatMs: number;
+}
 
-  constructor(dependencies: OwnOwnerDependencies) {
+export class OwnerClient {
+  readonly #deps: OwnerClientDependencies;
+  readonly #storing = new SharedWait<{ readonly done: Respond; readonly response: AskedResponse }>(
+    ({ done, response }, error) => done(error === undefined ? response : lost),
+  );
+
+  constructor(dependencies: OwnerClientDependencies) {
     this.#deps = dependencies;
   }
 
-  ask(
-    { key, store, query }: AskedOwner,
-    _timeoutMs: number,
-    done: (response: AskedResponse) => void,
-    placedBy: number,
-  ): void {
-    const { records, serving, isStorageFailure } = this.#deps;
-    if (placedBy !== serving() || store !== this.#deps.store) {
-      done(placedBy === serving() ? { kind: 'other-store' } : wrongLayout);
+  /** Whether a node has responded recently enough to lead. A node counts as up for longer than that. */
+  isResponding(node: NodeId): boolean {
+    const { peers, heartbeatMs } = this.#deps;
+    return peers.isUp(node) && (peers.heartbeatAgoMs(node) ?? 0) < heartbeatsMissed * heartbeatMs;
+  }
+
+  /** The replica ID of a node's current store, or `undefined` if the node is not connected. */
+  storeOf(node: NodeId): number | undefined {
+    const { self, store, peers } = this.#deps;
+    return node === self ? store : peers.link(node).peer?.replicaId;
+  }
+
+  /** What an operator must do if these replicas cannot regain a majority automatically. */
+  recoveryAdvice(replicas: readonly NodeId[]): string | undefined {
+    return keyRecoveryAdvice(this.#deps.layout.map, replicas, (node) => this.storeOf(node));
+  }
+
+  /** Calls `done` once, possibly before it returns. `placedBy` is the version of the map that named the node as a replica. */
+  ask(node: NodeId, asked: AskedOwner, timeoutMs: number, done: Respond, placedBy: number): void {
+    if (node === this.#deps.self) this.#askSelf(asked, done, placedBy);
+    else askPeer(this.#deps.peers.link(node), asked, timeoutMs, done, placedBy);
+  }
+
+  #askSelf({ key, store, query }: AskedOwner, done: Respond, placedBy: number): void {
+    const { records, layout } = this.#deps;
+    if (placedBy !== layout.serving || store !== this.#deps.store) {
+      done(placedBy === layout.serving ? { kind: 'other-store' } : wrongLayout);
       return;
     }
     let queued: Queued<OwnerReply>;
     try {
       queued = query.kind === 'promise' ? records.promise(key, query) : records.response(key, query);
     } catch (error) {
-      if (!isStorageFailure(error)) throw error;
+      // If the disk has failed, the store's own listeners stop the node.
+      if (!(error instanceof EngineError)) throw error;
       done(lost);
       return;
     }

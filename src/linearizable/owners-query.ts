@@ -2,30 +2,29 @@
 
 import { MalformedError } from '../core/binary.ts';
 import type { NodeId } from '../core/identity.ts';
-import { hasEnough, type OwnersCall, type ReportedCorruption } from '../core/linearizable/asking.ts';
+import {
+  hasEnough,
+  type OwnersCall,
+  type ReportedCorruption,
+  type ShownState,
+} from '../core/linearizable/key-agreement.ts';
 import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
-import { allOwners, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
-import type { AskedKey } from '../core/linearizable/owner-query.ts';
+import { allOwners, areSameGroups, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
+import type { AskedKey, AskedOwner, AskedResponse } from '../core/linearizable/owner-query.ts';
 import type { Leader } from '../core/linearizable/partition-promise.ts';
-import type { ShownState } from '../core/linearizable/shown-state.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Deadlines } from '../env/deadlines.ts';
 import type { Clock } from '../env/env.ts';
-import type { AskedOwner, AskedResponse, OwnerClient } from './owner-client.ts';
-import { areSameGroups, type VotingOwners } from './voting-owners.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { OwnerClient } from './owner-client.ts';
+import type { VotingOwners } from './voting-owners.ts';
 
 export interface OwnersQueryParts {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly owners: VotingOwners;
-  readonly clientOf: (node: NodeId) => OwnerClient;
-  readonly layout: {
-    readonly version: number;
-    /** The same, or 0 while a newer map is being stored. */
-    readonly serving: number;
-    /** Resolves when this node serves by a map with this number or a greater one. */
-    reached(number: number): Promise<void>;
-  };
+  readonly client: Pick<OwnerClient, 'ask' | 'isResponding' | 'storeOf' | 'recoveryAdvice'>;
+  readonly layout: Pick<ClusterLayout, 'version' | 'serving' | 'reached'>;
   readonly queries: Deadlines<OwnersQuery>;
 }
 
@@ -49,6 +48,8 @@ export interface OwnersQueryOptions {
 
 /** `undefined`: the answers were not enough, or came too late. */
 export type Shown = readonly ShownState[] | undefined;
+
+type DoneResponse = Omit<Extract<AskedResponse, { readonly kind: 'done' }>, 'kind'>;
 
 export class OwnersQuery {
   readonly #parts: OwnersQueryParts;
@@ -97,13 +98,13 @@ export class OwnersQuery {
   }
 
   #ask(store: number, node: NodeId): void {
-    const { clientOf, layout, clock } = this.#parts;
+    const { client, layout, clock } = this.#parts;
     const { key, queryOf, deadlineMs } = this.#options;
     this.#open++;
     const { version } = layout;
     const timeoutMs = Math.max(1, deadlineMs - clock.monotonicMs());
     const asked = { key, store, query: queryOf(store) };
-    clientOf(node).ask(asked, timeoutMs, (response) => this.#hear(store, node, response, version), version);
+    client.ask(node, asked, timeoutMs, (response) => this.#hear(store, node, response, version), version);
   }
 
   #hear(store: number, node: NodeId, response: AskedResponse, placedBy: number): void {
@@ -150,19 +151,11 @@ export class OwnersQuery {
     });
   }
 
-  #count(
-    owner: number,
-    { stamp, floor, record }: Omit<Extract<AskedResponse, { kind: 'done' }>, 'kind'>,
-  ): void {
+  #count(owner: number, response: DoneResponse): void {
     if (this.#responded.includes(owner)) return;
-    try {
-      // The sender has checked the record when it was read, but it may have been damaged on its way.
-      const decoded = record && decodeLinearizableRecord(record, crc32);
-      this.#shown.push({ owner, stamp, floor, record: decoded });
-    } catch (error) {
-      if (!(error instanceof MalformedError)) throw error;
-      return;
-    }
+    const state = shownState(owner, response);
+    if (state === undefined) return;
+    this.#shown.push(state);
     this.#responded.push(owner);
     const { needs, groups } = this.#options;
     if (this.#done !== undefined && hasEnough(needs, groups, (store) => this.#responded.includes(store)))
@@ -180,5 +173,15 @@ export class OwnersQuery {
     this.#done = undefined;
     this.#parts.queries.delete(this);
     done(shown);
+  }
+}
+
+/** Decodes a response. Returns `undefined` if the record, which the sender has checked, was corrupted in transit. */
+export function shownState(owner: number, { stamp, floor, record }: DoneResponse): ShownState | undefined {
+  try {
+    return { owner, stamp, floor, record: record && decodeLinearizableRecord(record, crc32) };
+  } catch (error) {
+    if (!(error instanceof MalformedError)) throw error;
+    return undefined;
   }
 }

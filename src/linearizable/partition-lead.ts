@@ -5,21 +5,20 @@
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
-import type { Asking, OwnersCall, ReportedCorruption } from '../core/linearizable/asking.ts';
-import type { Leadership, LedKey } from '../core/linearizable/leadership.ts';
+import type { Asking, OwnersCall, ReportedCorruption } from '../core/linearizable/key-agreement.ts';
+import type { KnownLeader, Leadership, LedKey } from '../core/linearizable/leadership.ts';
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
-import type { KnownLeader } from '../core/linearizable/not-leading.ts';
-import { isMajority } from '../core/linearizable/owner-groups.ts';
-import type { AskedKey } from '../core/linearizable/owner-query.ts';
+import { areSameGroups, isMajority } from '../core/linearizable/owner-groups.ts';
+import type { AskedKey, AskedOwner } from '../core/linearizable/owner-query.ts';
 import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
+import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';
 import { bytesOfName, nameOf } from '../env/key-name.ts';
+import type { LinearizableMetrics } from '../observe/linearizable-metrics.ts';
 import { Candidacy, type CandidacyParts, type Query } from './candidacy.ts';
 import type { KeyWaits } from './key-waits.ts';
-import type { AskedOwner } from './owner-client.ts';
 import { OwnersQuery, type OwnersQueryParts, type Shown } from './owners-query.ts';
-import { areSameGroups } from './voting-owners.ts';
 
 /** Why this node no longer leads a partition. */
 export type LeadEnd =
@@ -44,17 +43,14 @@ export interface PartitionLeadParts extends OwnersQueryParts, CandidacyParts {
     /** See `LinearizableRecords.ageMs`. Throws EngineError. */
     ageMs(key: AskedKey, record: LinearizableRecord): number | undefined;
   };
-  /** Whether so much is waiting for this node's disk, or missing on it, that another node should lead. */
-  readonly isDiskBehind: () => boolean;
+  readonly disk: { readonly queuedBytes: number };
+  readonly storeRebuild: { readonly isCopying: boolean };
+  readonly metrics: Pick<LinearizableMetrics, 'taken' | 'ended' | 'contended'>;
   readonly waits: KeyWaits;
   /** Called when an owner that was asked for a record has a damaged one. */
   readonly onCorrupt: (key: AskedKey, corruption: ReportedCorruption) => void;
   /** Called when a question waits for a majority. Then `watch` has to be called regularly, until it returns false. */
   readonly onWaiting: (lead: PartitionLead) => void;
-  readonly onTaken: () => void;
-  readonly onEnded: (why: LeadEnd) => void;
-  /** Called when a request has met many others for the same key. */
-  readonly onContended: () => void;
 }
 
 /** What became of the last question of a request to the owners. */
@@ -67,6 +63,8 @@ export interface RequestProgress {
 
 /** A leader that reaches no majority goes on for this long, and takes no new round for as long after that. */
 export const majorityMsMax = 1_000;
+/** A node with more bytes than this waiting for its disk does not lead. Followers accept as much from one leader (`PeerServerOptions`). */
+const queuedBytesMax = 64 * 2 ** 20;
 const handBackLookMs = 2;
 const contendedUsers = 16;
 
@@ -96,9 +94,9 @@ export class PartitionLead {
   get present(): Leadership | undefined {
     const lead = this.#lead;
     if (lead === undefined) return undefined;
-    const { owners, promiseOf } = this.#parts;
+    const { owners, promises } = this.#parts;
     const { map } = owners;
-    const promise = promiseOf(this.place);
+    const promise = promises.get(this.place);
     // Each request asks several times, and nearly always nothing has changed.
     const isSame = this.#seen?.lead === lead && this.#seen.map === map && this.#seen.promise === promise;
     if (isSame) return lead;
@@ -141,8 +139,9 @@ export class PartitionLead {
    * limit everything that clients write would stay in memory.
    */
   get #isBehind(): boolean {
-    const { owners, leader, isDiskBehind } = this.#parts;
-    return isDiskBehind() && isMajority(owners.groupsOf(this.place), (store) => store !== leader.store);
+    const { owners, leader, disk, storeRebuild } = this.#parts;
+    const isDiskBehind = disk.queuedBytes > queuedBytesMax || storeRebuild.isCopying;
+    return isDiskBehind && isMajority(owners.groupsOf(this.place), (store) => store !== leader.store);
   }
 
   /** The leader of a later round than this one: this node again, or another that can be reached. */
@@ -159,7 +158,7 @@ export class PartitionLead {
       (lead) => {
         this.#lead = lead;
         this.#takenMs = this.#parts.clock.monotonicMs();
-        this.#parts.onTaken();
+        this.#parts.metrics.taken();
         return this.present;
       },
     );
@@ -179,7 +178,7 @@ export class PartitionLead {
     return new Promise((resolve, reject) => {
       const name = nameOf(key.recordKey);
       const led = lead.use(name, () => this.#parts.records.own(key));
-      if (led.users > contendedUsers) this.#parts.onContended();
+      if (led.users > contendedUsers) this.#parts.metrics.contended();
       const steps = begin(lead, led);
       this.#requests++;
       const end = (): void => {
@@ -244,8 +243,7 @@ export class PartitionLead {
     const { clock, timers } = this.#parts;
     const untilMs = clock.monotonicMs() + waitMs;
     try {
-      while (this.#requests > 0 && clock.monotonicMs() < untilMs)
-        await new Promise<void>((resolve) => timers.after(handBackLookMs, resolve));
+      while (this.#requests > 0 && clock.monotonicMs() < untilMs) await sleep(timers, handBackLookMs);
       if (this.#requests > 0 || this.present === undefined) return;
       if (why === 'handed-back') this.#candidacy.rest(majorityMsMax);
       this.#end(why);
@@ -266,7 +264,7 @@ export class PartitionLead {
 
   #end(why: LeadEnd): void {
     this.#lead = undefined;
-    this.#parts.onEnded(why);
+    this.#parts.metrics.ended(why);
   }
 
   #ask(

@@ -4,21 +4,15 @@
  * was decided before the read.
  */
 
-import { MalformedError } from '../core/binary.ts';
-import type { NodeId } from '../core/identity.ts';
+import { newestOf, type ShownState, stateOf } from '../core/linearizable/key-agreement.ts';
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
-import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { allOwners, isMajority } from '../core/linearizable/owner-groups.ts';
-import type { AskedKey } from '../core/linearizable/owner-query.ts';
-import { newestOf, type ShownState, stateOf } from '../core/linearizable/shown-state.ts';
-import { crc32 } from '../env/crc32.ts';
-import type { AskedResponse } from './owner-client.ts';
-import type { OwnersQueryParts } from './owners-query.ts';
+import type { AskedKey, AskedResponse } from '../core/linearizable/owner-query.ts';
+import type { OwnerPeers } from './owner-client.ts';
+import { type OwnersQueryParts, shownState } from './owners-query.ts';
 
-export interface QuorumReadParts
-  extends Pick<OwnersQueryParts, 'self' | 'clock' | 'owners' | 'clientOf' | 'layout'> {
-  readonly isUp: (node: NodeId) => boolean;
-  readonly latencyMs: (node: NodeId) => number;
+export interface QuorumReadParts extends Pick<OwnersQueryParts, 'self' | 'owners' | 'client' | 'layout'> {
+  readonly peers: Omit<OwnerPeers, 'heartbeatAgoMs'>;
 }
 
 export interface QuorumRead {
@@ -35,13 +29,13 @@ export function readQuorum(
   key: AskedKey,
   seenRevision?: number,
 ): Promise<QuorumRead | undefined> {
-  const { owners, self, isUp, latencyMs, clientOf, layout } = parts;
+  const { owners, self, peers, client, layout } = parts;
   const groups = owners.groupsOf(key);
   const nearest = allOwners(groups)
     .flatMap((store) => {
       const node = owners.nodeOf(store);
-      if (node === undefined || !isUp(node)) return [];
-      return { store, node, costMs: node === self ? -1 : latencyMs(node) };
+      if (node === undefined || !peers.isUp(node)) return [];
+      return { store, node, costMs: node === self ? -1 : peers.latencyMs(node) };
     })
     .sort((a, b) => a.costMs - b.costMs);
   // Asks only as many owners as are needed: the nearest ones.
@@ -70,19 +64,7 @@ export function readQuorum(
     for (const [at, { store, node }] of nearest.slice(0, count).entries()) {
       const isStampEnough = at > 0 && seenRevision === undefined;
       const query = { kind: 'show', round: 0, isStampEnough } as const;
-      clientOf(node).ask({ key, store, query }, timeoutMs, (response) => hear(store, response), version);
+      client.ask(node, { key, store, query }, timeoutMs, (response) => hear(store, response), version);
     }
   });
-}
-
-function shownState(
-  owner: number,
-  { stamp, floor, record }: Extract<AskedResponse, { readonly kind: 'done' }>,
-): ShownState | undefined {
-  try {
-    return { owner, stamp, floor, record: record && decodeLinearizableRecord(record, crc32) };
-  } catch (error) {
-    if (!(error instanceof MalformedError)) throw error;
-    return undefined;
-  }
 }

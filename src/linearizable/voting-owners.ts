@@ -1,14 +1,15 @@
 /** Who votes on which linearizable keys now: the cluster map expressed in data stores. */
 
-import type { ClusterMap, PartitionOwners, VotingStore } from '../core/cluster-map/cluster-map.ts';
+import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts';
 import { type KeyPartition, votingGroups } from '../core/cluster-map/voting-stores.ts';
-import type { NodeId, PartitionId } from '../core/identity.ts';
+import type { NodeId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import type { OwnerGroups } from '../core/linearizable/owner-groups.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
 
 /** The parts of the layout that are needed here. `ClusterLayout` in production. */
-export interface VotedLayout {
+export interface VotedLayout extends Pick<ClusterLayout, 'ownersOf'> {
   readonly map: Pick<ClusterMap, 'voters' | 'roundsFrom'>;
-  readonly ownersOf: (ownerClass: number, partition: PartitionId) => PartitionOwners;
 }
 
 export class VotingOwners {
@@ -42,7 +43,7 @@ export class VotingOwners {
   groupsOf({ replication, partition }: KeyPartition): OwnerGroups {
     this.#follow();
     // The layout gives all partitions with the same owners the same object.
-    const owners = this.#layout.ownersOf(replication, partition).groups;
+    const owners = this.#layout.ownersOf(stableOwnerClass(replication), partition).groups;
     let groups = this.#groups.get(owners);
     if (groups === undefined) {
       groups = votingGroups(owners, this.#voters);
@@ -53,7 +54,7 @@ export class VotingOwners {
 
   /** The nodes that may lead: the present owners. Normally the first one does. */
   replicasOf({ replication, partition }: KeyPartition): readonly NodeId[] {
-    return this.#layout.ownersOf(replication, partition).coordinatingReplicas;
+    return this.#layout.ownersOf(stableOwnerClass(replication), partition).coordinatingReplicas;
   }
 
   /** `undefined`: the store is lost. */
@@ -76,13 +77,4 @@ export class VotingOwners {
     );
     this.#groups.clear();
   }
-}
-
-/** Whether the same stores vote in the same groups. */
-export function areSameGroups(one: OwnerGroups, other: OwnerGroups): boolean {
-  return one === other || (one.length === other.length && one.every((group, at) => isSame(group, other[at])));
-}
-
-function isSame(group: readonly number[], other: readonly number[] = []): boolean {
-  return group.length === other.length && group.every((store, at) => store === other[at]);
 }

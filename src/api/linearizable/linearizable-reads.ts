@@ -5,8 +5,11 @@ import { OperationError } from '../../core/coordinator/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { findRequest } from '../../core/linearizable/applied-requests.ts';
 import { revisionUnder } from '../../core/linearizable/key-request.ts';
-import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
-import { contextOfRevision, dotOfRevision } from '../../core/linearizable/revision-context.ts';
+import {
+  contextOfRevision,
+  dotOfRevision,
+  type LinearizableRecord,
+} from '../../core/linearizable/linearizable-record.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import {

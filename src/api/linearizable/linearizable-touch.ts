@@ -4,8 +4,7 @@
  */
 
 import type { ChangedValue } from '../../core/linearizable/key-request.ts';
-import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
-import { contextOfRevision } from '../../core/linearizable/revision-context.ts';
+import { contextOfRevision, type LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
 import type { TouchRequest, TouchResponse } from '../../gen/kindred/v1/kv.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
 import type { OperationRun } from '../key-value/operation.ts';

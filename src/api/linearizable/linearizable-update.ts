@@ -4,8 +4,11 @@ import { bytesInPlaceMax } from '../../core/causality/record-growth.ts';
 import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
 import { type ContentChange, encodeContent, updateContent } from '../../core/linearizable/key-content.ts';
 import type { ChangedValue, KeyRequest } from '../../core/linearizable/key-request.ts';
-import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
-import { contextOfRevision, dotOfRevision } from '../../core/linearizable/revision-context.ts';
+import {
+  contextOfRevision,
+  dotOfRevision,
+  type LinearizableRecord,
+} from '../../core/linearizable/linearizable-record.ts';
 import type { TotalRejection } from '../../core/linearizable/running-totals.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import type { UpdateRequest, UpdateResponse } from '../../gen/kindred/v1/kv.ts';

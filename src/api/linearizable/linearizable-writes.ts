@@ -3,8 +3,11 @@
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { decodeContent, encodeContent } from '../../core/linearizable/key-content.ts';
 import type { ChangedValue } from '../../core/linearizable/key-request.ts';
-import type { LinearizableRecord } from '../../core/linearizable/linearizable-record.ts';
-import { contextOfRevision, dotOfRevision } from '../../core/linearizable/revision-context.ts';
+import {
+  contextOfRevision,
+  dotOfRevision,
+  type LinearizableRecord,
+} from '../../core/linearizable/linearizable-record.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
 import type { DeleteRequest, DeleteResponse, PutRequest, PutResponse } from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, type Value, type WriteReport } from '../../gen/kindred/v1/types.ts';

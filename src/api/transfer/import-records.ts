@@ -9,7 +9,7 @@ import type { CallerRights } from '../../core/access/caller-rights.ts';
 import type { Verb } from '../../core/access/permission.ts';
 import { hasClosed } from '../../core/causality/closed-epochs.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
-import { revisionOfContext } from '../../core/linearizable/revision-context.ts';
+import { revisionOfContext } from '../../core/linearizable/linearizable-record.ts';
 import {
   ExportedRecord,
   type ImportFailure,

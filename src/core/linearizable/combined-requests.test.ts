@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { Asking, OwnersCall } from './asking.ts';
+import type { Asking, OwnersCall } from './key-agreement.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';

@@ -1,9 +1,110 @@
-/** How a leader learns the state of a key, changes it, and makes sure that a majority of the owners holds it. */
+/**
+ * How a leader learns the state of a key, changes it, and makes sure that a majority of the replicas holds it.
+ *
+ * A leader's work is written as generators, which yield requests to the replicas and resume with the responses. They wait for nothing
+ * else, so the code between two `yield`s runs without interruption. Both the server and the model (`test/model/consensus`) run them.
+ */
 
-import type { Asking, ReportedCorruption } from './asking.ts';
 import type { Leadership, LedKey } from './leadership.ts';
-import type { LinearizableRecord } from './linearizable-record.ts';
-import { newestOf, stateOf } from './shown-state.ts';
+import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
+import { allOwners, isMajority, meetsMajorities, type OwnerGroups } from './owner-groups.ts';
+
+/** Told to all owners at once, this node's own store first. */
+export type OwnersCall =
+  /** What do you hold of the key? */
+  | { readonly kind: 'read' }
+  /** Have you promised a greater round? */
+  | { readonly kind: 'confirm' }
+  /** What do all of you hold? */
+  | { readonly kind: 'compare' }
+  | {
+      readonly kind: 'write';
+      readonly record: LinearizableRecord;
+      /** The damage that an owner had told before the record was written. */
+      readonly mends: ReportedCorruption | undefined;
+    }
+  /** Forget this deletion. */
+  | { readonly kind: 'remove'; readonly record: LinearizableRecord }
+  | { readonly kind: 'raise-floor'; readonly floor: number }
+  /** Asks nobody, and waits until a write of the key with this stamp or a greater one has ended. */
+  | { readonly kind: 'wait'; readonly stamp: number };
+
+/** See `HeldRecord`. */
+export interface ReportedCorruption {
+  readonly owner: number;
+  readonly damage: number;
+}
+
+/**
+ * Goes on with what the owners have shown as soon as `hasEnough` says so; that is nothing unless they were asked for it. Goes on
+ * with `undefined` if that takes too long, or if the leader's round has ended meanwhile.
+ */
+export type Asking<Result> = Generator<OwnersCall, Result, readonly ShownState[] | undefined>;
+
+/**
+ * Whether there are enough answers. `has`: whether an owner has done what it was asked. For `confirm`, an owner with a damaged
+ * record counts as well.
+ */
+export function hasEnough(
+  kind: Exclude<OwnersCall['kind'], 'wait'>,
+  groups: OwnerGroups,
+  has: (owner: number) => boolean,
+): boolean {
+  switch (kind) {
+    case 'read':
+    case 'confirm':
+      return meetsMajorities(groups, has);
+    case 'write':
+    case 'raise-floor':
+      return isMajority(groups, has);
+    case 'compare':
+    case 'remove':
+      return allOwners(groups).every(has);
+  }
+}
+
+/** What one owner shows. */
+export interface ShownState {
+  readonly owner: number;
+  /** Of its record. 0: it has none. */
+  readonly stamp: number;
+  /** Of the partition: see `absentSince`. */
+  readonly floor: number;
+  /** `undefined`: there is none, or only its stamp was asked for. */
+  readonly record: LinearizableRecord | undefined;
+}
+
+export interface NewestState {
+  /** The greatest stamp that was shown. */
+  readonly stamp: number;
+  readonly floor: number;
+  /** Whether a majority holds the record with that stamp. Then it is the key's state, and any node may answer with it. */
+  readonly isLinearizable: boolean;
+}
+
+export function newestOf(groups: OwnerGroups, shown: readonly ShownState[]): NewestState {
+  let stamp = 0;
+  for (const state of shown) if (state.stamp > stamp) stamp = state.stamp;
+  const holds = (owner: number): boolean =>
+    shown.some((state) => state.owner === owner && state.stamp === stamp);
+  return { stamp, floor: floorOf(shown), isLinearizable: isMajority(groups, holds) };
+}
+
+/** The state with this stamp. `undefined`: nobody has shown more than its stamp. */
+export function stateOf(
+  { stamp, floor }: Pick<NewestState, 'stamp' | 'floor'>,
+  shown: readonly ShownState[],
+): LinearizableRecord | undefined {
+  if (stamp === 0) return absentSince(floor);
+  return shown.find((state) => state.stamp === stamp && state.record !== undefined)?.record;
+}
+
+/** The greatest floor that was shown. */
+export function floorOf(shown: readonly ShownState[]): number {
+  let greatest = 0;
+  for (const { floor } of shown) if (floor > greatest) greatest = floor;
+  return greatest;
+}
 
 /** The newest state of the key. `undefined`: too few owners have answered. */
 export function* latestState({ groups }: Leadership, key: LedKey): Asking<LinearizableRecord | undefined> {

@@ -23,8 +23,7 @@ import {
   sizeOf,
 } from '../crdt/fields.ts';
 import { StateReader, StateWriter } from '../crdt/state-codec.ts';
-import type { LinearizableRecord } from './linearizable-record.ts';
-import { linearizableWriter } from './revision-context.ts';
+import { type LinearizableRecord, linearizableWriter } from './linearizable-record.ts';
 import { countTotal, isTotals, type TotalChange, type TotalRejection } from './running-totals.ts';
 
 export type KeyContent =

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
-import type { Asking } from './asking.ts';
-import { writeRecord } from './key-agreement.ts';
+import { type Asking, writeRecord } from './key-agreement.ts';
 import { collectDeletion, isCollectable, repairRecord, rewriteRecord } from './key-maintenance.ts';
 import { Leadership } from './leadership.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';

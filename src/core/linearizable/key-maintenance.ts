@@ -1,10 +1,15 @@
 /** What a leader does for a key when no client asks: it collects deletions, mends damaged records, and hands keys over to new owners. */
 
-import type { Asking, ReportedCorruption } from './asking.ts';
-import { latestState, settle, writeRecord } from './key-agreement.ts';
+import {
+  type Asking,
+  floorOf,
+  latestState,
+  type ReportedCorruption,
+  settle,
+  writeRecord,
+} from './key-agreement.ts';
 import type { Leadership, LedKey } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
-import { floorOf } from './shown-state.ts';
 import { roundOf } from './stamp.ts';
 
 /**

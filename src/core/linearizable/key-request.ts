@@ -41,6 +41,14 @@ export interface KeyRequest {
   readonly joins?: boolean;
 }
 
+/** The request of a plain read. */
+export const readRequest: KeyRequest = {
+  condition: undefined,
+  change: undefined,
+  mark: undefined,
+  isRetry: false,
+};
+
 /** A request that waits for others. */
 export interface WaitingRequest {
   readonly request: KeyRequest;

@@ -3,6 +3,7 @@
  * promised a greater one, or when the partition gets other owners. Then the process drops all of this.
  */
 
+import type { NodeId } from '../identity.ts';
 import { requestsMax } from './applied-requests.ts';
 import type { WaitingRequest } from './key-request.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
@@ -105,5 +106,22 @@ export class Leadership {
     if (key.latest !== undefined && key.agreed < key.latest.stamp) return;
     if (this.keyCount === 1) this.#keys = undefined;
     else this.#keys?.delete(name);
+  }
+}
+
+export interface KnownLeader {
+  /** `undefined`: nobody that could be reached. */
+  readonly node: NodeId | undefined;
+  /** The greatest round that was heard of. 0: none. */
+  readonly round: number;
+}
+
+/** This node doesn't lead the key and did nothing with the request, so the caller can try another node. */
+export class NotLeadingError extends Error {
+  override readonly name = 'NotLeadingError';
+  readonly leader: KnownLeader;
+  constructor(leader: KnownLeader) {
+    super(leader.node === undefined ? 'nobody leads the key' : `${leader.node} leads the key`);
+    this.leader = leader;
   }
 }

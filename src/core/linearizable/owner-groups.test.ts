@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { allOwners, isMajority, meetsMajorities, type OwnerGroups } from './owner-groups.ts';
+import { nodeId } from '../identity.ts';
+import { allOwners, isMajority, meetsMajorities, type OwnerGroups, scanQuorums } from './owner-groups.ts';
 
 const groupOf = (count: number): number[] => Array.from({ length: count }, (_, index) => index + 1);
 
@@ -25,4 +26,9 @@ test('two groups both have to agree', () => {
   expect(allOwners(groups)).toEqual([1, 2, 3, 4, 5]);
   expect(isMajority(groups, (owner) => owner <= 3)).toBe(false);
   expect(isMajority(groups, (owner) => owner >= 2 && owner <= 4)).toBe(true);
+});
+
+test('a lost store cannot respond to a scan, but still counts toward the size of the quorum', () => {
+  const nodeOf = (store: number) => (store === 2 ? undefined : nodeId(`n${store}`));
+  expect(scanQuorums([[1, 2, 3]], nodeOf)).toEqual([{ nodes: ['n1', 'n3'], responses: 2 }]);
 });

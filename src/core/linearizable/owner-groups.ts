@@ -3,7 +3,8 @@
  * disk has forgotten what it promised and acknowledged, so its new store has no vote until a cluster map names it.
  */
 
-import { quorumOf } from '../coordinator/consistency-level.ts';
+import { quorumOf, type ResponseGroup } from '../coordinator/consistency-level.ts';
+import type { NodeId } from '../identity.ts';
 
 /** One group, or two while the owners change: then every decision needs both. */
 export type OwnerGroups = readonly (readonly number[])[];
@@ -29,4 +30,27 @@ function countIn(group: readonly number[], has: (owner: number) => boolean): num
   let count = 0;
   for (const owner of group) if (has(owner)) count++;
   return count;
+}
+
+/** Whether the same stores vote in the same groups. */
+export function areSameGroups(one: OwnerGroups, other: OwnerGroups): boolean {
+  return one === other || (one.length === other.length && one.every((group, at) => isSame(group, other[at])));
+}
+
+function isSame(group: readonly number[], other: readonly number[] = []): boolean {
+  return group.length === other.length && group.every((store, at) => store === other[at]);
+}
+
+/**
+ * The quorums that a scan needs. Only the voting stores know every decision, so a node counts only while it still runs the store
+ * that the cluster map names. `nodeOf` returns `undefined` for any other store.
+ */
+export function scanQuorums(
+  groups: OwnerGroups,
+  nodeOf: (store: number) => NodeId | undefined,
+): ResponseGroup[] {
+  return groups.map((stores) => ({
+    nodes: stores.flatMap((store) => nodeOf(store) ?? []),
+    responses: quorumOf(stores.length),
+  }));
 }

@@ -1,6 +1,7 @@
 /** What an owner of linearizable keys is asked, and what it answers. It is the same within this process and between nodes. */
 
 import type { KeyPartition } from '../cluster-map/voting-stores.ts';
+import type { Queued } from '../coordinator/write-outcome.ts';
 import type { Leader } from './partition-promise.ts';
 
 /** A key, and the partition for which promises are made. */
@@ -41,3 +42,25 @@ export type OwnerReply =
   | { readonly kind: 'damaged'; readonly damage: number }
   /** The store that was asked is lost. Another one has answered. */
   | { readonly kind: 'other-store' };
+
+/** A question to one store. A promise applies to all keys of the partition. */
+export interface AskedOwner {
+  readonly key: AskedKey;
+  readonly store: number;
+  readonly query: OwnerQuery | PromiseQuery;
+}
+
+export type AskedResponse =
+  | OwnerReply
+  /** The owner serves by another cluster map. It did nothing. */
+  | { readonly kind: 'wrong-layout' }
+  /** The owner is there, and did nothing because it has too much to do. */
+  | { readonly kind: 'busy' }
+  /** The owner may have done what it was asked, unless `isSent` is false. */
+  | { readonly kind: 'unanswered'; readonly isSent: boolean };
+
+/** This node's own store. All methods throw EngineError. */
+export interface OwnRecords {
+  promise(place: KeyPartition, query: PromiseQuery): Queued<OwnerReply>;
+  response(key: AskedKey, query: OwnerQuery): Queued<OwnerReply>;
+}

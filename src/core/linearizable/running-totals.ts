@@ -20,7 +20,7 @@ import {
   withField,
 } from '../crdt/fields.ts';
 import type { Assignment } from '../crdt/lww-register.ts';
-import { linearizableWriter } from './revision-context.ts';
+import { linearizableWriter } from './linearizable-record.ts';
 
 export interface TotalChange {
   /** Of the counter. */

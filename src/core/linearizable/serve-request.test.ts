@@ -1,11 +1,10 @@
 import { expect, test } from 'vitest';
 import { noRequests } from './applied-requests.ts';
-import type { OwnersCall } from './asking.ts';
+import type { OwnersCall, ShownState } from './key-agreement.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership, type LedKey } from './leadership.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 import { type ServedRequest, serveRequest } from './serve-request.ts';
-import type { ShownState } from './shown-state.ts';
 import { stampOf } from './stamp.ts';
 
 const groups = [[1, 2, 3]];

@@ -6,9 +6,8 @@ import type { VersionedRecord } from '../causality/record.ts';
 import { decodeRecord } from '../causality/record-codec.ts';
 import type { TypedState } from '../crdt/typed-state.ts';
 import { decodeContent } from './key-content.ts';
-import type { LinearizableRecord } from './linearizable-record.ts';
+import { clockOfRevision, dotOfRevision, type LinearizableRecord } from './linearizable-record.ts';
 import { decodeLinearizableRecord, isLinearizableRecord } from './linearizable-record-codec.ts';
-import { clockOfRevision, dotOfRevision } from './revision-context.ts';
 
 /** With one version at most, whose dot is the revision. Throws MalformedError. */
 export function shownRecord({ revision, writtenAt, expiresAt, value }: LinearizableRecord): VersionedRecord {

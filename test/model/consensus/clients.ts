@@ -1,8 +1,8 @@
 /** Clients that read and write the key, give up, and ask another node. */
 
+import { newestOf, stateOf } from '../../../src/core/linearizable/key-agreement.ts';
 import type { KeyRequest } from '../../../src/core/linearizable/key-request.ts';
 import { type ServedRequest, serveRequest } from '../../../src/core/linearizable/serve-request.ts';
-import { newestOf, stateOf } from '../../../src/core/linearizable/shown-state.ts';
 import type { History } from './history.ts';
 import { askOwners, lead } from './leader.ts';
 import type { Client, ClientOperation, OperationResult, Seen } from './operations.ts';

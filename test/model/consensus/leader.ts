@@ -1,11 +1,15 @@
 /** A node that leads: it carries out what the generators of `src/core/linearizable` ask for, and takes rounds. */
 
 import type { OwnerCall } from '../../../src/core/linearizable/acceptor.ts';
-import { type Asking, hasEnough, type OwnersCall } from '../../../src/core/linearizable/asking.ts';
+import {
+  type Asking,
+  hasEnough,
+  type OwnersCall,
+  type ShownState,
+} from '../../../src/core/linearizable/key-agreement.ts';
 import { Leadership, type LedKey } from '../../../src/core/linearizable/leadership.ts';
 import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import { allOwners, type OwnerGroups } from '../../../src/core/linearizable/owner-groups.ts';
-import type { ShownState } from '../../../src/core/linearizable/shown-state.ts';
 import { serveCall } from './owner.ts';
 import { endWait } from './waits.ts';
 import {

@@ -1,6 +1,6 @@
 /** Answers of owners, and those who wait for them. */
 
-import type { ShownState } from '../../../src/core/linearizable/shown-state.ts';
+import type { ShownState } from '../../../src/core/linearizable/key-agreement.ts';
 import type { Message, Node, Wait, World } from './world.ts';
 
 export function receiveResponse(

@@ -1,6 +1,7 @@
 /** The state of one run: nodes with their disks, the messages under way, and the layouts that there have been. */
 
 import type { OwnerCall, OwnerResponse } from '../../../src/core/linearizable/acceptor.ts';
+import type { ShownState } from '../../../src/core/linearizable/key-agreement.ts';
 import type { Leadership, LedKey } from '../../../src/core/linearizable/leadership.ts';
 import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import type { OwnerGroups } from '../../../src/core/linearizable/owner-groups.ts';
@@ -9,7 +10,6 @@ import {
   noPromise,
   type PartitionPromise,
 } from '../../../src/core/linearizable/partition-promise.ts';
-import type { ShownState } from '../../../src/core/linearizable/shown-state.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { type ConsensusBug, themesOfBugs } from './consensus-bugs.ts';
 import type { ClientOperation, OperationResult } from './operations.ts';

@@ -2,7 +2,6 @@
 
 import type { BrokenVersion } from './broken-version.ts';
 
-const combined = 'src/core/linearizable/combined-requests.ts';
 const totals = 'src/core/linearizable/running-totals.ts';
 const acceptor = 'src/core/linearizable/acceptor.ts';
 const agreement = 'src/core/linearizable/key-agreement.ts';
@@ -169,7 +168,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'etcd#14370: an answer that does not wait for the log',
     patches: [
       {
-        file: combined,
+        file: serve,
         was: 'if (isOver || (yield* settle(lead, key, made)) === undefined)',
         becomes: 'if (isOver)',
       },

@@ -6,18 +6,15 @@ import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import { repairRecord } from '../../../src/core/linearizable/key-maintenance.ts';
 import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
 import { decodeLinearizableRecord } from '../../../src/core/linearizable/linearizable-record-codec.ts';
+import type { AskedOwner, AskedResponse } from '../../../src/core/linearizable/owner-query.ts';
 import { noPromise, type PartitionPromise } from '../../../src/core/linearizable/partition-promise.ts';
 import { Deadlines } from '../../../src/env/deadlines.ts';
-import {
-  KeyCoordinator,
-  type KeyCoordinatorDependencies,
-} from '../../../src/linearizable/key-coordinator.ts';
+import { KeyCoordinator } from '../../../src/linearizable/key-coordinator.ts';
 import type { KeyOperation } from '../../../src/linearizable/key-operation.ts';
 import { Leaders } from '../../../src/linearizable/leaders.ts';
-import type { AskedOwner, AskedResponse, OwnerClient } from '../../../src/linearizable/owner-client.ts';
 import type { OwnersQuery, OwnersQueryParts } from '../../../src/linearizable/owners-query.ts';
-import type { LeadEnd } from '../../../src/linearizable/partition-lead.ts';
 import { VotingOwners } from '../../../src/linearizable/voting-owners.ts';
+import type { PeerLink } from '../../../src/peer-link/peer-link.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 import { testBucket } from '../grpc/client-port.ts';
 
@@ -39,7 +36,7 @@ export interface LeadingNodeOptions {
   readonly roundsFrom?: () => number;
   readonly layout?: OwnersQueryParts['layout'];
   /** Default: no other node is asked to lead. */
-  readonly linkOf?: KeyCoordinatorDependencies['linkOf'];
+  readonly linkOf?: (node: NodeId) => Pick<PeerLink, 'call'>;
 }
 
 export interface LeadingNode {
@@ -48,7 +45,7 @@ export interface LeadingNode {
   readonly leaders: Leaders;
   readonly parts: OwnersQueryParts;
   /** Why the node has ceased to lead, each time. */
-  readonly ends: readonly LeadEnd[];
+  readonly ends: readonly string[];
 }
 
 const replicas = ['n1', 'n2', 'n3'].map((id) => nodeId(id)) as [NodeId, NodeId, NodeId];
@@ -58,23 +55,23 @@ export const done: AskedResponse = { kind: 'done', stamp: 0, floor: 0, record: u
 export function leadingNode(options: LeadingNodeOptions): LeadingNode {
   const { others, own = () => done, isUp = () => true, isDiskBehind = () => false } = options;
   const { deliver = (response) => response() } = options;
+  const { linkOf = () => ({ call: () => expect.unreachable('no other node is asked to lead') }) } = options;
   const env = new FakeEnv();
-  const ends: LeadEnd[] = [];
+  const ends: string[] = [];
   let promise: PartitionPromise = noPromise;
   let held: LinearizableRecord | undefined;
-  const ownOwner: OwnerClient = {
-    ask: ({ query }, _timeoutMs, hear) => {
-      const said = own(query);
-      if (said?.kind === 'done' && query.kind === 'promise') promise = { ...promise, ...query };
-      if (said?.kind === 'done' && query.kind === 'store') held = decodeLinearizableRecord(query.record);
-      if (said !== undefined) hear(said);
+  const client: OwnersQueryParts['client'] = {
+    ask: (node, { query }, _timeoutMs, hear) => {
+      const said = (node === self ? own : others)(query);
+      if (said === undefined) return;
+      if (node !== self) return deliver(() => hear(said));
+      if (said.kind === 'done' && query.kind === 'promise') promise = { ...promise, ...query };
+      if (said.kind === 'done' && query.kind === 'store') held = decodeLinearizableRecord(query.record);
+      hear(said);
     },
-  };
-  const otherOwner: OwnerClient = {
-    ask: ({ query }, _timeoutMs, hear) => {
-      const said = others(query);
-      if (said !== undefined) deliver(() => hear(said));
-    },
+    isResponding: isUp,
+    storeOf: (node) => (isUp(node) ? replicas.indexOf(node) + 1 : undefined),
+    recoveryAdvice: () => undefined,
   };
   const placed = { homes: replicas, groups: [replicas], coordinatingReplicas: replicas, learners: [] };
   const voters = replicas.map((node, index) => ({ node, store: index + 1 }));
@@ -94,39 +91,34 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
     clock: env.clock,
     self,
     owners: new VotingOwners(voted),
-    clientOf: (node: NodeId) => (node === self ? ownOwner : otherOwner),
+    client,
     layout,
     queries: new Deadlines<OwnersQuery>(env, (query) => query.end()),
   };
-  const shared = {
-    ...parts,
-    env,
-    isUp,
-    records: { own: () => held, ageMs: () => 0 },
-    storeOf: (node: NodeId) => (isUp(node) ? replicas.indexOf(node) + 1 : undefined),
-  };
+  const shared = { ...parts, env, records: { own: () => held, ageMs: () => 0 } };
   const leaders = new Leaders({
     ...shared,
-    isDiskBehind,
+    disk: {
+      get queuedBytes() {
+        return isDiskBehind() ? Number.POSITIVE_INFINITY : 0;
+      },
+    },
+    storeRebuild: { isCopying: false },
     leader: { store: 1, process: 1 },
-    promiseOf: () => promise,
+    promises: { get: () => promise },
+    metrics: { taken: () => {}, ended: (why) => void ends.push(why), contended: () => {} },
     onCorrupt: () => {},
-    onTaken: () => {},
-    onEnded: (why) => ends.push(why),
-    onContended: () => {},
     onUnsettled: ({ recordKey, replication }) => {
       const deadlineMs = env.clock.monotonicMs() + 1_000;
-      void coordinator.tend(recordKey, replication, repairRecord, { damagedStore: 0, damage: 0 }, deadlineMs);
+      void coordinator.tend(recordKey, replication, repairRecord, undefined, deadlineMs);
     },
   });
   const coordinator: KeyCoordinator = new KeyCoordinator({
     ...shared,
-    latencyMs: () => 1,
+    peers: { isUp, latencyMs: () => 1, link: (node) => ({ ...linkOf(node), peer: undefined }) },
     hash64: () => ({ high: 0, low: 0 }),
     partitions: 8,
     leaders,
-    linkOf: options.linkOf ?? (() => ({ call: () => expect.unreachable('no other node is asked to lead') })),
-    isResponding: isUp,
   });
   return { env, coordinator, leaders, parts, ends };
 }

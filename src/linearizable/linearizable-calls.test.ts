@@ -1,0 +1,55 @@
+import { expect, test } from 'vitest';
+import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { putOperation } from '../../test/support/services/leading-node.ts';
+import { partitionId } from '../core/identity.ts';
+import type { OwnRecords } from '../core/linearizable/owner-query.ts';
+import { AskOwner, AskOwner_Step, OwnerAnswer_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import { type LinearizableCalls, linearizableHandlers } from './linearizable-calls.ts';
+
+const never = (): never => expect.unreachable();
+
+function handlers(records: OwnRecords, isCopying: boolean): LinearizableCalls {
+  return linearizableHandlers({
+    env: new FakeEnv(),
+    layout: { partitions: 8, bucketOf: () => putOperation.bucket },
+    records,
+    store: 2,
+    storeRebuild: { isCopying },
+    keyCoordinator: {
+      keyOf: (recordKey, replication) => ({ recordKey, replication, partition: partitionId(1) }),
+    },
+    keyMaintenance: { lead: never },
+    executeOperation: never,
+  });
+}
+
+test.each([{ partition: 8 }, { replication: 2 ** 31 }])('no promise is made for %o', (place) => {
+  const records = { promise: never, response: never };
+  const { askOwner } = handlers(records, false);
+  const asked = { step: AskOwner_Step.STEP_PROMISE, store: 2, round: 5, leaderStore: 1, ...place };
+  const context = { node: 'n1', deadlineMs: 100, placedBy: 1 };
+  expect(() => askOwner(AskOwner.fromJSON(asked), context)).toThrow(/a promise needs/);
+});
+
+test('a store that abstains promises nothing', () => {
+  const records = { promise: never, response: never };
+  const { askOwner } = handlers(records, true);
+  const asked = { step: AskOwner_Step.STEP_PROMISE, store: 2, round: 5, leaderStore: 1, leaderProcess: 1 };
+  expect(askOwner(AskOwner.fromJSON(asked), { node: 'n1', deadlineMs: 100, placedBy: 1 })).toMatchObject({
+    value: { kind: OwnerAnswer_Kind.KIND_OTHER_STORE },
+  });
+});
+
+test('but it answers readers, who ask for no promise', () => {
+  const outcome = { kind: 'done', stamp: 7, floor: 0, record: undefined } as const;
+  const records = { promise: () => expect.unreachable(), response: () => ({ outcome, stored: undefined }) };
+  const { askOwner } = handlers(records, true);
+  const kindUnder = (round: number) =>
+    askOwner(AskOwner.fromJSON({ step: AskOwner_Step.STEP_SHOW, store: 2, round }), {
+      node: 'n1',
+      deadlineMs: 100,
+      placedBy: 1,
+    });
+  expect(kindUnder(0)).toMatchObject({ value: { kind: OwnerAnswer_Kind.KIND_DONE, stamp: 7 } });
+  expect(kindUnder(5)).toMatchObject({ value: { kind: OwnerAnswer_Kind.KIND_OTHER_STORE } });
+});

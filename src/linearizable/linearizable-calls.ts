@@ -1,0 +1,152 @@
+/** Handles the calls that other nodes make to this one as an acceptor and as the leader of linearizable keys. */
+
+import { MalformedError } from '../core/binary.ts';
+import type { PartitionId } from '../core/identity.ts';
+import { copiesMax } from '../core/layout/owner-class.ts';
+import { bucketNameOf } from '../core/layout/record-key.ts';
+import { type KnownLeader, NotLeadingError } from '../core/linearizable/leadership.ts';
+import type {
+  AskedKey,
+  OwnerQuery,
+  OwnerReply,
+  OwnRecords,
+  PromiseQuery,
+} from '../core/linearizable/owner-query.ts';
+import type { Env } from '../env/env.ts';
+import {
+  type AskOwner,
+  AskOwner_Step,
+  type OwnerAnswer,
+  OwnerAnswer_Kind,
+} from '../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { ReplyBody } from '../peer-link/peer-calls.ts';
+import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
+import type { KeyCoordinator } from './key-coordinator.ts';
+import type { KeyMaintenance } from './key-maintenance.ts';
+import type { PassedOn } from './key-operation.ts';
+import { leaderOf } from './peer-owner.ts';
+
+export interface LinearizableCallsDependencies {
+  readonly env: Pick<Env, 'clock'>;
+  readonly layout: Pick<ClusterLayout, 'partitions' | 'bucketOf'>;
+  readonly records: OwnRecords;
+  /** The replica ID of this node's store. */
+  readonly store: number;
+  /** While the store is being rebuilt, it responds `other-store` to all leaders, so that it promises nothing. */
+  readonly storeRebuild: { readonly isCopying: boolean };
+  readonly keyCoordinator: Pick<KeyCoordinator, 'keyOf'>;
+  readonly keyMaintenance: Pick<KeyMaintenance, 'lead'>;
+  /** See `KeyValueService.executeOperation`. */
+  readonly executeOperation: (
+    bytes: Uint8Array,
+    timeoutMs: number,
+    placedBy: number,
+    leads: PassedOn,
+  ) => Promise<Uint8Array>;
+}
+
+export type LinearizableCalls = Required<Pick<PeerCallHandlers, 'askOwner' | 'leadKey'>>;
+
+const nothing = new Uint8Array(0);
+const unsaidResponse: OwnerAnswer = {
+  kind: OwnerAnswer_Kind.KIND_UNSPECIFIED,
+  stamp: 0,
+  record: nothing,
+  floor: 0,
+  round: 0,
+  leaderStore: 0,
+  leaderProcess: 0,
+  damage: 0,
+};
+
+export function linearizableHandlers(deps: LinearizableCallsDependencies): LinearizableCalls {
+  const { env, layout, records, keyCoordinator, keyMaintenance, executeOperation } = deps;
+  const placeOf = (recordKey: Uint8Array): AskedKey => {
+    const bucket = layout.bucketOf(recordKey);
+    if (bucket?.conflictPolicy === 'linearizable') return keyCoordinator.keyOf(recordKey, bucket.replication);
+    throw new MalformedError(`no linearizable bucket ${JSON.stringify(bucketNameOf(recordKey))}`);
+  };
+  return {
+    askOwner: (call) => {
+      const isReader = call.step === AskOwner_Step.STEP_SHOW && call.round === 0;
+      if (call.store !== deps.store || (!isReader && deps.storeRebuild.isCopying))
+        return wired({ kind: 'other-store' });
+      const query = queryOf(call, layout.partitions);
+      const { outcome, stored } =
+        query.kind === 'promise'
+          ? records.promise(
+              { replication: call.replication, partition: call.partition as PartitionId },
+              query,
+            )
+          : records.response(placeOf(call.key), query);
+      const reply = wired(outcome);
+      return stored === undefined ? reply : { reply, after: stored };
+    },
+    leadKey: async (call, { deadlineMs, placedBy }) => {
+      const { operation, replaces, relay } = call;
+      if (operation.length === 0) {
+        // The key is copied, because it is part of a received frame.
+        const leader = await keyMaintenance.lead(placeOf(new Uint8Array(call.key)), call);
+        return leader === undefined ? led(nothing) : notLed(leader);
+      }
+      const timeoutMs = deadlineMs - env.clock.monotonicMs();
+      try {
+        return led(await executeOperation(operation, timeoutMs, placedBy, { replaces, relay }));
+      } catch (error) {
+        if (!(error instanceof NotLeadingError)) throw error;
+        return notLed(error.leader);
+      }
+    },
+  };
+}
+
+function led(result: Uint8Array): ReplyBody {
+  return { $case: 'keyLed', value: { led: true, result, leader: '', round: 0 } };
+}
+
+function notLed({ node, round }: KnownLeader): ReplyBody {
+  return { $case: 'keyLed', value: { led: false, result: nothing, leader: node ?? '', round } };
+}
+
+function queryOf(call: AskOwner, partitions: number): OwnerQuery | PromiseQuery {
+  const { step, round, record, mends, stamp, revision } = call;
+  switch (step) {
+    case AskOwner_Step.STEP_PROMISE: {
+      const leader = leaderOf(call);
+      if (leader === undefined || round === 0 || call.partition >= partitions || call.replication > copiesMax)
+        throw new MalformedError('a promise needs a round, a leader, a partition and a number of copies');
+      return { kind: 'promise', round, leader };
+    }
+    case AskOwner_Step.STEP_SHOW:
+      return { kind: 'show', round, isStampEnough: call.stampOnly };
+    case AskOwner_Step.STEP_STORE:
+      return { kind: 'store', record, mends };
+    case AskOwner_Step.STEP_REMOVE:
+      return { kind: 'remove', round, stamp, revision };
+    default:
+      throw new MalformedError(`owners know no step ${step}`);
+  }
+}
+
+function wired(reply: OwnerReply): ReplyBody {
+  return { $case: 'ownerAnswer', value: responseMessage(reply) };
+}
+
+function responseMessage(reply: OwnerReply): OwnerAnswer {
+  switch (reply.kind) {
+    case 'done': {
+      const { stamp, floor, record = nothing } = reply;
+      return { ...unsaidResponse, kind: OwnerAnswer_Kind.KIND_DONE, stamp, floor, record };
+    }
+    case 'refused': {
+      const { round, leader } = reply;
+      const whose = { leaderStore: leader?.store ?? 0, leaderProcess: leader?.process ?? 0 };
+      return { ...unsaidResponse, kind: OwnerAnswer_Kind.KIND_REFUSED, round, ...whose };
+    }
+    case 'damaged':
+      return { ...unsaidResponse, kind: OwnerAnswer_Kind.KIND_DAMAGED, damage: reply.damage };
+    case 'other-store':
+      return { ...unsaidResponse, kind: OwnerAnswer_Kind.KIND_OTHER_STORE };
+  }
+}
