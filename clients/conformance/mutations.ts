@@ -186,9 +186,9 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: 'src/api/admin/topology-service.ts',
-        was: '        const placement = placementFor(replication);\n        return {',
+        was: '        const placement = placementFor(stableOwnerClass(replication));\n        return {',
         becomes:
-          '        const first = (placementFor as any).first ??= new Map();\n        const placement = first.get(replication) ?? placementFor(replication);\n        first.set(replication, placement);\n        return {',
+          '        const first = (placementFor as any).first ??= new Map();\n        const placement = first.get(replication) ?? placementFor(stableOwnerClass(replication));\n        first.set(replication, placement);\n        return {',
       },
     ],
   },

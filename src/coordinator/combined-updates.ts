@@ -14,10 +14,14 @@ import { RenewedMap } from '../core/renewed-map.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import { nameOf } from '../env/key-name.ts';
-import type { CoordinatingReplica } from './coordinating-replica.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
-import { ReplicatedWrite, type ReplicatedWriteDependencies } from './replicated-write.ts';
-import type { MisplacedWrite, WritePlan } from './write-plan.ts';
+import type { CoordinatingReplica } from './replica-client.ts';
+import {
+  type MisplacedWrite,
+  ReplicatedWrite,
+  type ReplicatedWriteDependencies,
+  type WritePlan,
+} from './replicated-write.ts';
 
 export type UpdateOperation = WriteOperation & { readonly intent: UpdateIntent };
 type Response = WriteResult | MisplacedWrite;

@@ -5,17 +5,13 @@
  * Availability is checked before anything is sent. Whatever fails after that has an unknown outcome.
  */
 
-import { mostResponses, requirementOf } from '../core/coordinator/consistency-level.ts';
-import { invalid, OperationError } from '../core/coordinator/failure.ts';
+import { mostResponses } from '../core/coordinator/consistency-level.ts';
+import { OperationError, requireLevel } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
-import type { Hash64 } from '../core/layout/token.ts';
-import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { Deadlines } from '../env/deadlines.ts';
-import type { Env } from '../env/env.ts';
 import { CombinedUpdates, isUpdate } from './combined-updates.ts';
-import type { CoordinatingReplica } from './coordinating-replica.ts';
 import { forwardWrite, notForwarded } from './forwarded-write.ts';
 import { type HintedWrites, HintsOnlyWrite } from './hinted-write.ts';
 import { inspectKey } from './inspection.ts';
@@ -28,68 +24,51 @@ import type {
   WriteOutcomeResult,
   WriteResult,
 } from './operation.ts';
-import {
-  type CoordinatorObserver,
-  ReadCoordinator,
-  type ReadCoordinatorDependencies,
-  type ReadCoordinatorOptions,
-} from './read-coordinator.ts';
-import { ReadRepair, type ReadRepairOptions } from './read-repair.ts';
+import { ReadCoordinator, type ReadCoordinatorOptions } from './read-coordinator.ts';
+import { ReadRepair, type ReadRepairDependencies, type ReadRepairOptions } from './read-repair.ts';
 import { type ImportOperation, type ImportResult, importRecord } from './record-import.ts';
 import {
-  type PeerHealth,
-  type PlacingLayout,
+  type CoordinatingReplica,
   PreferenceLists,
-  type ReplicaClient,
+  type PreferenceListsDependencies,
 } from './replica-client.ts';
-import { ReplicatedWrite, type ReplicatedWriteDependencies } from './replicated-write.ts';
+import {
+  type MisplacedWrite,
+  ReplicatedWrite,
+  type ReplicatedWriteDependencies,
+  type WritePlan,
+} from './replicated-write.ts';
 import { SharedReads } from './shared-reads.ts';
-import type { MisplacedWrite, WritePlan } from './write-plan.ts';
 
-export interface CoordinatorDependencies {
-  readonly self: NodeId;
-  readonly env: Env;
-  readonly hash64: Hash64;
-  readonly layout: PlacingLayout;
-  readonly clientOf: (node: NodeId) => ReplicaClient;
+export interface CoordinatorDependencies
+  extends Omit<ReadRepairDependencies, 'lists'>,
+    Omit<PreferenceListsDependencies, 'env'> {
   readonly replica: CoordinatingReplica;
   readonly hints: HintedWrites;
-  readonly health: PeerHealth;
-  readonly observe: CoordinatorObserver;
-  /** Limits repairs that no client waits for. */
-  readonly repairThrottle: Throttle;
-  /** See `ReadRepairDependencies`. */
-  readonly giveUpCorrupt: (recordKey: Uint8Array) => void;
 }
 
 const none: readonly NodeId[] = [];
 
 export class Coordinator implements Coordination {
-  readonly #deps: CoordinatorDependencies;
-  readonly #lists: PreferenceLists;
-  readonly #repairs: ReadRepair;
   readonly #reads: ReadCoordinator;
   readonly #sharedReads: SharedReads;
   readonly #updates: CombinedUpdates;
-  readonly #parts: ReplicatedWriteDependencies & ReadCoordinatorDependencies;
+  readonly #deps: CoordinatorDependencies & ReplicatedWriteDependencies & { readonly repairs: ReadRepair };
 
   constructor(dependencies: CoordinatorDependencies, options: ReadCoordinatorOptions & ReadRepairOptions) {
-    this.#deps = dependencies;
     const lists = new PreferenceLists(dependencies);
     const repairs = new ReadRepair({ ...dependencies, lists }, options);
-    this.#lists = lists;
-    this.#repairs = repairs;
     const planAnew = (operation: WriteOperation): WritePlan => this.#plan(operation, 'begun');
     const storing = new SharedWait<ReplicatedWrite>((write, error) => write.diskResponded(error));
     const deadlines = new Deadlines<ReplicatedWrite>(dependencies.env, (write) => write.timeIsUp());
-    this.#parts = { ...dependencies, lists, repairs, planAnew, storing, deadlines };
-    this.#reads = new ReadCoordinator(this.#parts, options);
+    this.#deps = { ...dependencies, lists, repairs, planAnew, storing, deadlines };
+    this.#reads = new ReadCoordinator(this.#deps, options);
     this.#sharedReads = new SharedReads({
       env: dependencies.env,
       read: (operation) => this.#reads.read(operation),
-      shared: (count) => dependencies.observe.sharedReads(count),
+      shared: (count) => dependencies.metrics.sharedReads.add(count),
     });
-    this.#updates = new CombinedUpdates(this.#parts);
+    this.#updates = new CombinedUpdates(this.#deps);
   }
 
   read(operation: ReadOperation): Promise<ReadResult> {
@@ -103,7 +82,7 @@ export class Coordinator implements Coordination {
   async write(operation: WriteOperation): Promise<WriteResult> {
     const result = await this.#write(operation);
     if (result.kind !== 'misplaced') return result;
-    if (await this.#lists.placeableAnew(result.placed, operation.deadlineMs))
+    if (await this.#deps.lists.placeableAnew(result.placed, operation.deadlineMs))
       return await this.write(operation);
     throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
   }
@@ -114,7 +93,7 @@ export class Coordinator implements Coordination {
     if (!plan.placed.coordinatingReplicas.includes(this.#deps.self)) return this.#passOn(operation, plan);
     return isUpdate(operation)
       ? this.#updates.write(operation, plan)
-      : new ReplicatedWrite(this.#parts, operation, plan).run();
+      : new ReplicatedWrite(this.#deps, operation, plan).run();
   }
 
   /** Finds a node that may make the version. If none does, other nodes keep hints for the write where that is enough. */
@@ -122,16 +101,10 @@ export class Coordinator implements Coordination {
     operation: WriteOperation,
     { placed, groups, fallbacks, standsIn }: WritePlan,
   ): Promise<WriteResult | MisplacedWrite> {
-    const { clientOf, env } = this.#deps;
     const required = mostResponses(groups);
-    const coordinatingReplicasUp = this.#lists.up(placed.coordinatingReplicas);
-    if (coordinatingReplicasUp.length > 0) {
-      const forwarded = await forwardWrite(
-        operation,
-        coordinatingReplicasUp,
-        { required, placed },
-        { clientOf, env },
-      );
+    const replicasUp = this.#deps.lists.up(placed.coordinatingReplicas);
+    if (replicasUp.length > 0) {
+      const forwarded = await forwardWrite(operation, replicasUp, { required, placed }, this.#deps);
       if (forwarded.kind === 'forwarded') return forwarded;
       if (forwarded.failures.some(({ reason }) => reason === 'wrong-layout'))
         return { kind: 'misplaced', placed };
@@ -142,14 +115,10 @@ export class Coordinator implements Coordination {
 
   /** Throws OperationError if too few nodes are up, unless the write has begun. */
   #plan({ bucket, recordKey, strength, handoff }: WriteOperation, state: 'new' | 'begun'): WritePlan {
-    const { self } = this.#deps;
-    const lists = this.#lists;
+    const { self, lists } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
     const { homes: replicas } = placed;
-    const requirement = requirementOf(strength, placed.owners, 'write');
-    if (requirement.kind === 'invalid') throw invalid('options.consistency', requirement.problem);
-    const { groups, hintCounts } = requirement;
-
+    const { groups, hintCounts } = requireLevel(strength, placed.owners, 'write');
     const isCoordinatingReplica = placed.coordinatingReplicas.includes(self);
     const fallbacks = handoff === 'sloppy' ? lists.fallbacks(placed, bucket.replication) : none;
     const standsIn = (hintCounts || handoff === 'sloppy') && !isCoordinatingReplica;
@@ -165,7 +134,7 @@ export class Coordinator implements Coordination {
 
   /** Merges a record that was exported. Rejects with OperationError. */
   import(operation: ImportOperation): Promise<ImportResult> {
-    return importRecord({ ...this.#parts, read: (reading) => this.read(reading) }, operation);
+    return importRecord({ ...this.#deps, read: (reading) => this.read(reading) }, operation);
   }
 
   findWrite(operation: ReadOperation, requestId: Uint8Array): Promise<WriteOutcomeResult> {
@@ -173,18 +142,18 @@ export class Coordinator implements Coordination {
   }
 
   inspect(recordKey: Uint8Array, { name }: Bucket, deadlineMs: number): Promise<readonly ReplicaView[]> {
-    const { homes: replicas, layoutVersion: placedBy } = this.#lists.place(name, recordKey);
+    const { homes: replicas, layoutVersion: placedBy } = this.#deps.lists.place(name, recordKey);
     const timeoutMs = Math.max(1, deadlineMs - this.#deps.env.clock.monotonicMs());
     return inspectKey(replicas.map(this.#deps.clientOf), { recordKey, placedBy }, timeoutMs);
   }
 
   /** Compares and repairs the key's replicas when there is time. */
   repairLater(bucket: Bucket, recordKey: Uint8Array): void {
-    this.#repairs.later(bucket, recordKey);
+    this.#deps.repairs.later(bucket, recordKey);
   }
 
   /** Background repairs that wait or run now. */
   get repairsPending(): number {
-    return this.#repairs.pending;
+    return this.#deps.repairs.pending;
   }
 }

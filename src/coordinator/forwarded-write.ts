@@ -1,11 +1,9 @@
 /** A node that is no home of a key passes writes of the key on, once, to a home. That home makes the version. */
 
-import { OperationError, type ReplicaFailure } from '../core/coordinator/failure.ts';
-import { unmetLevel } from '../core/coordinator/unmet-level.ts';
+import { invalid, OperationError, type ReplicaFailure, unmetLevel } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { Env } from '../env/env.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
-import type { ForwardResponse, Placed, ReplicaClient } from './replica-client.ts';
+import type { CoordinatorParts, ForwardResponse, Placed } from './replica-client.ts';
 
 /** These reasons prove that a node did nothing with the write. */
 const didNothing: ReadonlySet<string> = new Set<ReplicaFailure['reason']>([
@@ -25,20 +23,17 @@ export async function forwardWrite(
   { encodeForwarded, passedOnUnder, deadlineMs }: WriteOperation,
   alive: readonly NodeId[],
   { required, placed: { layoutVersion } }: { readonly required: number; readonly placed: Placed },
-  { clientOf, env }: { readonly clientOf: (node: NodeId) => ReplicaClient; readonly env: Env },
+  { clientOf, env }: Pick<CoordinatorParts, 'clientOf' | 'env'>,
 ): Promise<
   | Extract<WriteResult, { readonly kind: 'forwarded' }>
   /** No node did anything with the write. */
   | { readonly kind: 'not-forwarded'; readonly failures: readonly ReplicaFailure[] }
 > {
-  if (passedOnUnder === layoutVersion) {
-    throw new OperationError({
-      kind: 'invalid',
-      reason: 'invalid-request',
-      field: 'key',
-      problem: 'passed on to a node that is no replica of the key: the nodes disagree about the layout',
-    });
-  }
+  if (passedOnUnder === layoutVersion)
+    throw invalid(
+      'key',
+      'passed on to a node that is no replica of the key: the nodes disagree about the layout',
+    );
   const bytes = encodeForwarded();
   const failures: ReplicaFailure[] = [];
   for (const node of alive) {

@@ -5,14 +5,13 @@
  */
 
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
-import { OperationError, type ReplicaFailure } from '../core/coordinator/failure.ts';
-import { unmetLevel } from '../core/coordinator/unmet-level.ts';
+import { OperationError, type ReplicaFailure, unmetLevel } from '../core/coordinator/failure.ts';
 import { failureOfWrite, type HintedWrite } from '../core/coordinator/write-outcome.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
-import type { Env, Timer } from '../env/env.ts';
+import type { Timer } from '../env/env.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
-import type { Placed, ReplicaClient } from './replica-client.ts';
+import type { CoordinatorParts, Placed } from './replica-client.ts';
 import type { LeftHints } from './replicated-write.ts';
 
 /** Keeps durable hints. */
@@ -26,10 +25,7 @@ export interface HintedWrites extends LeftHints {
   ): Promise<HintedWrite>;
 }
 
-export interface HintsOnlyDependencies {
-  readonly self: NodeId;
-  readonly env: Env;
-  readonly clientOf: (node: NodeId) => ReplicaClient;
+export interface HintsOnlyDependencies extends CoordinatorParts {
   readonly hints: Pick<HintedWrites, 'write' | 'markOf'>;
 }
 
@@ -171,15 +167,8 @@ export class HintsOnlyWrite {
     this.#state = 'decided';
     this.#timer.cancel();
     const { required, fallbacks } = this.#plan;
-    this.#response.reject(
-      unmetLevel({
-        outcome: 'unknown',
-        required,
-        alive: 1 + fallbacks.length,
-        answered: this.#kept,
-        failures: this.#failures,
-      }),
-    );
+    const counts = { required, alive: 1 + fallbacks.length, answered: this.#kept };
+    this.#response.reject(unmetLevel({ outcome: 'unknown', ...counts, failures: this.#failures }));
   }
 
   #remainingMs(): number {

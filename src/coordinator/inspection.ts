@@ -1,13 +1,12 @@
 /** Questions to all replicas of a key: what each holds, and which of them knows a write with a given request id. */
 
 import { MalformedError } from '../core/binary.ts';
-import type { Dot } from '../core/causality/clocks.ts';
 import { countIn, lackingGroup, type ResponseGroup } from '../core/coordinator/consistency-level.ts';
 import type { ReplicaFailure } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
 import { crc32 } from '../env/crc32.ts';
-import type { ReplicaView } from './operation.ts';
+import type { ReplicaView, WriteOutcomeResult } from './operation.ts';
 import type { FindResponse, ReplicaClient, ReplicaReadResponse } from './replica-client.ts';
 
 /** A key, and the number of the map by which it was placed. */
@@ -60,8 +59,7 @@ function viewOf(response: ReplicaReadResponse): ReplicaView['response'] {
 }
 
 export type FoundWrite =
-  | { readonly kind: 'applied'; readonly dot: Dot }
-  | { readonly kind: 'not-seen' }
+  | WriteOutcomeResult
   | {
       readonly kind: 'unmet';
       readonly required: number;

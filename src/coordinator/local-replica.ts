@@ -11,8 +11,6 @@ import { EngineError } from '../storage/engine.ts';
 import type {
   FailedCall,
   FindResponse,
-  ForwardResponse,
-  KeepResponse,
   MergeOptions,
   MergeResponse,
   PlacingLayout,
@@ -190,18 +188,11 @@ export class LocalReplica implements ReplicaClient {
     done(response);
   }
 
-  keepHint(
-    _target: NodeId,
-    _recordKey: Uint8Array,
-    _record: Uint8Array,
-    _targetMark: number,
-    _timeoutMs: number,
-    _done: (response: KeepResponse) => void,
-  ): void {
+  keepHint(): never {
     throw new Error('assertion failed: a node does not stand in for itself');
   }
 
-  forward(_operation: Uint8Array, _timeoutMs: number, _done: (response: ForwardResponse) => void): void {
+  forward(): never {
     throw new Error('assertion failed: a node does not forward to itself');
   }
 }

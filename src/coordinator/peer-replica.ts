@@ -4,8 +4,9 @@ import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import { absentDigest } from '../core/coordinator/read-core.ts';
 import { type NodeId, replicaId } from '../core/identity.ts';
 import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
-import type { CallOutcome, ReplyBody } from '../peer-link/peer-calls.ts';
+import type { CallOutcome } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
+import { type RequestFailure, typedOutcome } from '../peer-link/peer-request.ts';
 import {
   digestLength,
   digestName,
@@ -44,8 +45,8 @@ export class PeerReplica implements ReplicaClient {
     placedBy: number,
   ): void {
     const responded = (outcome: CallOutcome) => {
-      const reply = replyOf(outcome, 'stored');
-      if (reply.kind === 'failed') return done(reply);
+      const reply = typedOutcome('read', outcome);
+      if (reply.kind !== 'reply') return done(failureOf(reply));
       const { found, record, digest } = reply.value;
       if (digestOnly) {
         if (!found) return done({ kind: 'digest', digest: absentDigest });
@@ -74,8 +75,8 @@ export class PeerReplica implements ReplicaClient {
       receiverMark: options.receiverMark ?? 0,
     };
     const responded = (outcome: CallOutcome) => {
-      const reply = replyOf(outcome, 'merged');
-      if (reply.kind === 'failed') return done(reply);
+      const reply = typedOutcome('merge', outcome);
+      if (reply.kind !== 'reply') return done(failureOf(reply));
       const { changed, synced, record: held } = reply.value;
       return done(
         held === undefined
@@ -94,8 +95,8 @@ export class PeerReplica implements ReplicaClient {
     placedBy: number,
   ): void {
     const responded = (outcome: CallOutcome) => {
-      const reply = replyOf(outcome, 'found');
-      if (reply.kind === 'failed') return done(reply);
+      const reply = typedOutcome('find', outcome);
+      if (reply.kind !== 'reply') return done(failureOf(reply));
       const { found, dot } = reply.value;
       if (!found || dot === undefined) return done({ kind: 'unseen' });
       return done({
@@ -116,8 +117,8 @@ export class PeerReplica implements ReplicaClient {
   ): void {
     const value = { target, key: recordKey, record, targetMark };
     this.#link.call({ $case: 'keepHint', value }, timeoutMs, (outcome) => {
-      const reply = replyOf(outcome, 'hintKept');
-      if (reply.kind === 'failed') return done(reply);
+      const reply = typedOutcome('keepHint', outcome);
+      if (reply.kind !== 'reply') return done(failureOf(reply));
       return done({ kind: reply.value.stored ? 'stored' : 'full' });
     });
   }
@@ -129,29 +130,18 @@ export class PeerReplica implements ReplicaClient {
     placedBy: number,
   ): void {
     const responded = (outcome: CallOutcome) => {
-      const reply = replyOf(outcome, 'operationResult');
-      if (reply.kind === 'failed') return done(reply);
+      const reply = typedOutcome('forwarded', outcome);
+      if (reply.kind !== 'reply') return done(failureOf(reply));
       return done({ kind: 'result', bytes: reply.value });
     };
     this.#link.call({ $case: 'forwarded', value: { operation } }, timeoutMs, responded, placedBy);
   }
 }
 
-type ReplyCase = Exclude<ReplyBody['$case'], 'error'>;
-type ReplyValue<Case extends ReplyCase> = Extract<ReplyBody, { $case: Case }>['value'];
-
-function replyOf<Case extends ReplyCase>(
-  outcome: CallOutcome,
-  expected: Case,
-): { readonly kind: 'value'; readonly value: ReplyValue<Case> } | FailedCall {
+function failureOf(outcome: RequestFailure): FailedCall {
   switch (outcome.kind) {
-    case 'reply': {
-      const { reply } = outcome;
-      if (reply.$case === expected) return { kind: 'value', value: reply.value as ReplyValue<Case> };
-      if (reply.$case === 'error') return failed(reasonOf(reply.value.kind));
-      // The peer did something, but not what it was asked. This counts as carried out and unanswered.
-      return failed('lost');
-    }
+    case 'error':
+      return failed(reasonOf(outcome.error.kind));
     case 'not-sent':
       // Trying again would not help. Hints and repairs must be able to tell this from an unreachable peer.
       return failed(outcome.reason === 'too-large' ? 'refused' : 'not-sent');

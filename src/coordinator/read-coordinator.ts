@@ -1,48 +1,31 @@
 /** The reading half of the coordinator: reads at a level, and has replicas repaired that lack something. */
 
 import { MalformedError } from '../core/binary.ts';
-import { siblingsOf, type VersionedRecord } from '../core/causality/record.ts';
+import type { VersionedRecord } from '../core/causality/record.ts';
 import {
   lackingGroup,
   mostResponses,
   quorumOf,
-  requirementOf,
   type Strength,
 } from '../core/coordinator/consistency-level.ts';
-import { invalid, OperationError } from '../core/coordinator/failure.ts';
+import { OperationError, requireLevel, tooFewUp, unmetLevel } from '../core/coordinator/failure.ts';
 import type { ReadCore } from '../core/coordinator/read-core.ts';
-import { tooFewUp, unmetLevel } from '../core/coordinator/unmet-level.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { Bucket } from '../core/layout/bucket.ts';
 import { Deadlines } from '../env/deadlines.ts';
-import type { Env } from '../env/env.ts';
 import { findWrite } from './inspection.ts';
 import type { ReadOperation, ReadResult, WriteOutcomeResult } from './operation.ts';
 import type { ReadRepair } from './read-repair.ts';
 import { type ReadAttempt, ReadRun, type ReadRunDependencies, type ReadRunResult } from './read-run.ts';
 import {
+  type CoordinatorParts,
+  checkSiblings,
   type Placed,
-  type PreferenceLists,
   type ReplicaClient,
   type ReplicaReadResponse,
   recordOf,
 } from './replica-client.ts';
 
-export interface CoordinatorObserver {
-  readRepair(kind: 'blocking' | 'background', replicas: number): void;
-  hedged(): void;
-  /** One read has answered this many readers of a key. */
-  sharedReads(count: number): void;
-  /** A read or a write found at least as many siblings as the bucket warns about. */
-  manySiblings(bucket: Bucket, recordKey: Uint8Array, siblings: number): void;
-}
-
-export interface ReadCoordinatorDependencies {
-  readonly self: NodeId;
-  readonly env: Env;
-  readonly clientOf: (node: NodeId) => ReplicaClient;
-  readonly lists: PreferenceLists;
-  readonly observe: CoordinatorObserver;
+export interface ReadCoordinatorDependencies extends CoordinatorParts {
   readonly repairs: Pick<ReadRepair, 'later'>;
 }
 
@@ -65,14 +48,14 @@ export class ReadCoordinator {
   constructor(dependencies: ReadCoordinatorDependencies, options: ReadCoordinatorOptions) {
     this.#deps = dependencies;
     this.#options = options;
-    const { env, clientOf, observe } = dependencies;
+    const { env, clientOf, metrics } = dependencies;
     const hedges = new Deadlines<ReadRun>(env, (run) => run.askOneMore());
-    this.#runDeps = { env, clientOf, hedges, onHedge: () => observe.hedged() };
+    this.#runDeps = { env, clientOf, hedges, onHedge: () => metrics.hedgedReads.add() };
   }
 
   async read(operation: ReadOperation): Promise<ReadResult> {
     const { bucket, recordKey, strength } = operation;
-    const { lists, env, observe, self, repairs } = this.#deps;
+    const { lists, env, metrics, self, repairs } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
     const { homes: replicas, owners, layoutVersion } = placed;
     const wanted = attemptOf(strength, owners);
@@ -106,9 +89,8 @@ export class ReadCoordinator {
     const { core, record, repairStarted } = result;
     const blocking = (attempts[first + result.attempt] as ReadAttempt).blockingRepair;
     const behind = core.behind();
-    if (repairStarted) observe.readRepair('blocking', 1);
-    const siblings = siblingsOf(record);
-    if (siblings >= bucket.siblingsWarn) observe.manySiblings(bucket, recordKey, siblings);
+    if (repairStarted) metrics.readRepairs.add();
+    checkSiblings(this.#deps, bucket, recordKey, record);
     const checkAll =
       (!blocking && env.random.fraction() < this.#options.repairChance) ||
       // Rare path, safe: the repair merges only what the replicas hold already.
@@ -137,15 +119,14 @@ export class ReadCoordinator {
     { homes: replicas, owners, layoutVersion }: Placed,
   ): ReadResult | undefined {
     const { bucket, recordKey, strength, minContext } = operation;
-    const { env, observe, self, clientOf, repairs } = this.#deps;
+    const { env, self, clientOf, repairs } = this.#deps;
     // Rare path, safe: the other way reads the same from any replica.
     if (minContext !== undefined || !owners.every((nodes) => nodes.includes(self))) return undefined;
     if (env.rarePath('read-farthest-first')) return undefined;
     const copy = readOnce(clientOf(self), recordKey, layoutVersion);
     if (copy === undefined) return undefined;
     const { record } = copy;
-    const siblings = siblingsOf(record);
-    if (siblings >= bucket.siblingsWarn) observe.manySiblings(bucket, recordKey, siblings);
+    checkSiblings(this.#deps, bucket, recordKey, record);
     const mayDiffer = replicas.length > 1 && env.random.fraction() < this.#options.repairChance;
     if (mayDiffer || env.rarePath('repair-needlessly')) repairs.later(bucket, recordKey);
     return {
@@ -175,17 +156,11 @@ export class ReadCoordinator {
     const key = { recordKey, placedBy: layoutVersion };
     const found = await findWrite(candidates.map(clientOf), key, requestId, groups, timeoutMs);
     if (found.kind === 'unmet') {
-      const { required, answered: responded, failures } = found;
+      const { required, answered, failures } = found;
       const isMisplaced = failures.some((failure) => failure.reason === 'wrong-layout');
       if (isMisplaced && (await lists.placeableAnew(placed, deadlineMs)))
         return await this.findWrite(operation, requestId);
-      throw unmetLevel({
-        outcome: 'not-a-write',
-        required,
-        alive: candidates.length,
-        answered: responded,
-        failures,
-      });
+      throw unmetLevel({ outcome: 'not-a-write', required, alive: candidates.length, answered, failures });
     }
     return found;
   }
@@ -247,9 +222,7 @@ function readOnce(
 }
 
 function attemptOf(strength: Strength, owners: readonly (readonly NodeId[])[]): ReadAttempt {
-  const requirement = requirementOf(strength, owners, 'read');
-  if (requirement.kind === 'invalid') throw invalid('options.consistency', requirement.problem);
-  const { groups } = requirement;
+  const { groups } = requireLevel(strength, owners, 'read');
   return {
     groups,
     blockingRepair: groups.some(({ nodes, responses }) => responses >= quorumOf(nodes.length)),

@@ -16,19 +16,13 @@ import {
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import type { Env } from '../env/env.ts';
 import { findWrite } from './inspection.ts';
 import type { WriteOperation } from './operation.ts';
 import { type ReadAttempt, ReadRun, type ReadRunOptions, type ReadRunResult } from './read-run.ts';
 import { RepairBacklog } from './repair-backlog.ts';
-import type { PreferenceLists, ReplicaClient } from './replica-client.ts';
+import type { CoordinatorParts } from './replica-client.ts';
 
-export interface ReadRepairDependencies {
-  readonly self: NodeId;
-  readonly env: Env;
-  readonly clientOf: (node: NodeId) => ReplicaClient;
-  readonly lists: PreferenceLists;
-  readonly observe: { readRepair(kind: 'blocking' | 'background', replicas: number): void };
+export interface ReadRepairDependencies extends CoordinatorParts {
   /** Limits repairs that no client waits for. */
   readonly repairThrottle: Throttle;
   /** Called for a key whose record is damaged on this node while no other home holds anything. A repair cannot restore it. */
@@ -73,12 +67,10 @@ export class ReadRepair {
 
   constructor(dependencies: ReadRepairDependencies, { repairsMax }: ReadRepairOptions) {
     this.#deps = dependencies;
-    this.#backlog = new RepairBacklog(repairsMax, ({ bucket, recordKey }, done) => {
+    this.#backlog = new RepairBacklog(repairsMax, async ({ bucket, recordKey }) => {
       // The throttle counts keys only. Their bytes are known only after the repair, and few repairs run at once.
-      void dependencies.repairThrottle
-        .take(1, 0)
-        .then(() => this.now(bucket, recordKey, Number.POSITIVE_INFINITY))
-        .then(done);
+      await dependencies.repairThrottle.take(1, 0);
+      await this.now(bucket, recordKey, Number.POSITIVE_INFINITY);
     });
   }
 
@@ -99,7 +91,7 @@ export class ReadRepair {
    * tries again.
    */
   async now(bucket: Bucket, recordKey: Uint8Array, deadlineMs: number): Promise<RepairOutcome> {
-    const { lists, observe, self, giveUpCorrupt } = this.#deps;
+    const { lists, metrics, self, giveUpCorrupt } = this.#deps;
     // The bucket was deleted meanwhile.
     if (!lists.hasBucket(bucket.name)) return nothingLearned;
     const { homes: replicas, owners } = lists.place(bucket.name, recordKey);
@@ -123,7 +115,7 @@ export class ReadRepair {
 
     const restorable = result.core.canRestore(self, restoreFrom);
     if (result.kind !== 'answer') return { restorable, isLost: false, hasQuorum: false };
-    if (result.repairStarted) observe.readRepair('background', 1);
+    if (result.repairStarted) metrics.readRepairs.add();
     // The bucket may have been deleted while the others answered.
     if (isLostHere(result, self, replicas.length) && lists.hasBucket(bucket.name)) giveUpCorrupt(recordKey);
     const hasQuorum = result.core.hasResponses(quorum) && result.core.holdsMerge(self);

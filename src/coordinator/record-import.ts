@@ -11,18 +11,22 @@ import { exceedsBounds } from '../core/causality/coordinated-write.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { encodedLength, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsRecord } from '../core/causality/record-growth.ts';
-import { requirementOf } from '../core/coordinator/consistency-level.ts';
-import { invalid, OperationError, tooLarge } from '../core/coordinator/failure.ts';
-import { tooFewUp, unmetLevel } from '../core/coordinator/unmet-level.ts';
+import {
+  invalid,
+  OperationError,
+  requireLevel,
+  tooFewUp,
+  tooLarge,
+  unmetLevel,
+} from '../core/coordinator/failure.ts';
 import { WriteCore } from '../core/coordinator/write-core.ts';
 import { mergeImported } from '../core/export/merge-imported.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { crc32 } from '../env/crc32.ts';
-import type { Env } from '../env/env.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 import type { ReadRepair } from './read-repair.ts';
-import type { MergeResponse, Placed, PreferenceLists, ReplicaClient } from './replica-client.ts';
+import type { CoordinatorParts, MergeResponse, Placed } from './replica-client.ts';
 import { hintable, type LeftHints } from './replicated-write.ts';
 
 export interface ImportOperation {
@@ -39,10 +43,7 @@ export interface ImportOperation {
 /** `contained`: the replicas already had all of it. */
 export type ImportResult = 'merged' | 'contained';
 
-export interface RecordImportDependencies {
-  readonly env: Env;
-  readonly clientOf: (node: NodeId) => ReplicaClient;
-  readonly lists: PreferenceLists;
+export interface RecordImportDependencies extends CoordinatorParts {
   readonly hints: Pick<LeftHints, 'missed'>;
   readonly repairs: Pick<ReadRepair, 'later'>;
   readonly read: (operation: ReadOperation) => Promise<ReadResult>;
@@ -123,9 +124,7 @@ function replicate(
   { homes: replicas, owners, learners, layoutVersion }: Placed,
   bytes: Uint8Array,
 ): Promise<'stored' | 'misplaced'> {
-  const requirement = requirementOf({ kind: 'level', level: bucket.writeLevel }, owners, 'write');
-  if (requirement.kind === 'invalid') throw invalid('bucket', requirement.problem);
-  const { groups } = requirement;
+  const { groups } = requireLevel({ kind: 'level', level: bucket.writeLevel }, owners, 'write', 'bucket');
   const up = lists.up(replicas);
   const isUp = (node: NodeId): boolean => up.includes(node);
   const lacking = tooFewUp(groups, isUp);

@@ -2,14 +2,13 @@ import { expect, test } from 'vitest';
 import { bucket } from '../../test/support/clusters/coordinated-cluster.ts';
 import { RepairBacklog } from './repair-backlog.ts';
 
-test('a key is repaired once at a time, and repairs that end at once do not pile up', () => {
+test('a key is repaired once at a time, and repairs that end at once do not pile up', async () => {
   const started: string[] = [];
   const ends: (() => void)[] = [];
   let atOnce = false;
-  const backlog = new RepairBacklog(50_000, (key, done) => {
+  const backlog = new RepairBacklog(50_000, async (key) => {
     started.push(Buffer.from(key.recordKey).toString());
-    if (atOnce) done();
-    else ends.push(done);
+    if (!atOnce) await new Promise<void>((resolve) => ends.push(resolve));
   });
   const add = (name: string): void => backlog.add({ bucket, recordKey: Buffer.from(name) });
   add('hot');
@@ -19,7 +18,9 @@ test('a key is repaired once at a time, and repairs that end at once do not pile
   expect(started.length).toBe(16);
   atOnce = true;
   ends[0]?.();
+  await new Promise(setImmediate);
   expect(started.length).toBe(40_001);
   for (const end of ends.slice(1)) end();
+  await new Promise(setImmediate);
   expect(backlog.pending).toBe(0);
 });

@@ -17,11 +17,10 @@ export class RepairBacklog {
   readonly #waiting = new Map<string, RepairKey>();
   readonly #running = new Set<string>();
   readonly #waitingMax: number;
-  readonly #repair: (key: RepairKey, done: () => void) => void;
-  #starting = false;
+  readonly #repair: (key: RepairKey) => Promise<void>;
 
-  /** `repair` must call `done` exactly once, whatever happens. It may do so before it returns. */
-  constructor(waitingMax: number, repair: (key: RepairKey, done: () => void) => void) {
+  /** `repair` must not reject. */
+  constructor(waitingMax: number, repair: (key: RepairKey) => Promise<void>) {
     this.#waitingMax = waitingMax;
     this.#repair = repair;
   }
@@ -38,27 +37,16 @@ export class RepairBacklog {
     const name = mapKeyOf(key.recordKey);
     if (this.#running.has(name) || this.#waiting.size >= this.#waitingMax) return;
     this.#waiting.set(name, key);
-    this.#next();
+    if (this.#running.size < runningMax) void this.#work();
   }
 
-  /** A loop and not a recursion, because repairs that end at once (when all peers are down) would fill the stack. */
-  #next(): void {
-    if (this.#starting) return;
-    this.#starting = true;
-    try {
-      while (this.#running.size < runningMax) {
-        const first = this.#waiting.entries().next();
-        if (first.done) return;
-        const [name, key] = first.value;
-        this.#waiting.delete(name);
-        this.#running.add(name);
-        this.#repair(key, () => {
-          this.#running.delete(name);
-          this.#next();
-        });
-      }
-    } finally {
-      this.#starting = false;
+  /** Repairs keys until none is waiting. Each worker holds one entry of `#running`. */
+  async #work(): Promise<void> {
+    for (const [name, key] of this.#waiting) {
+      this.#waiting.delete(name);
+      this.#running.add(name);
+      await this.#repair(key);
+      this.#running.delete(name);
     }
   }
 }

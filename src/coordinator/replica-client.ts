@@ -5,18 +5,25 @@
  */
 
 import type { Dot } from '../core/causality/clocks.ts';
-import type { VersionedRecord } from '../core/causality/record.ts';
+import type { ClientIntent } from '../core/causality/coordinated-update.ts';
+import { siblingsOf, type VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord } from '../core/causality/record-codec.ts';
-import type { PartitionOwners } from '../core/cluster-map/cluster-map.ts';
 import { OperationError, type ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import { absentDigest, type Digest } from '../core/coordinator/read-core.ts';
+import type { CoordinatedWrite, Queued } from '../core/coordinator/write-outcome.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
+import { type OwnerClass, stableOwnerClass } from '../core/layout/owner-class.ts';
 import type { Placement } from '../core/layout/placement.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import type { HintOutcome } from '../core/repair/hint.ts';
+import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { CounterSeries } from '../observe/instruments.ts';
+import type { SiblingAlarm } from '../observe/sibling-alarm.ts';
 
 export type MergeOrigin = 'write' | 'hint' | 'read-repair' | 'restore';
 
@@ -113,6 +120,31 @@ export interface ReplicaClient {
   ): void;
 }
 
+/** This node's own replica in its role of making new versions. */
+export interface CoordinatingReplica {
+  /**
+   * Changes whenever the stored record is found damaged. From then on, other replicas may have restored it from what they hold.
+   */
+  corruptionOf(recordKey: Uint8Array): number;
+  /** Resolves when `coordinate` can be called, unless another call is quicker. `undefined`: now. */
+  prepare(): Promise<void> | undefined;
+  /** Makes a version and queues it for the disk. */
+  coordinate(
+    key: { readonly recordKey: Uint8Array; readonly partition: PartitionId; readonly bucket: Bucket },
+    intent: ClientIntent,
+    options: {
+      readonly sync: boolean;
+      /** Whether the other homes were asked for what they hold. */
+      readonly hasAsked: boolean;
+      /** Whether this replica has merged what a quorum of the homes holds. */
+      readonly hasQuorum: boolean;
+      /** An earlier attempt at the same request that one of the homes remembers. */
+      readonly attempt?: Dot | undefined;
+      readonly forgetCorrupt: boolean;
+    },
+  ): Queued<CoordinatedWrite>;
+}
+
 /** The record in a replica's answer. Throws MalformedError. */
 export function recordOf({
   bytes,
@@ -146,19 +178,34 @@ export interface PeerHealth {
 }
 
 /** The parts of the layout that are needed to place keys. `ClusterLayout` in production. */
-export interface PlacingLayout {
-  /** The number of the cluster map. */
-  readonly version: number;
-  /** See `ServedLayout`. */
-  readonly serving: number;
-  readonly partitions: number;
-  /** See core/layout/owner-class.ts. `undefined`: there is no such bucket any more. */
-  readonly ownerClassOf: (bucket: string) => number | undefined;
-  readonly ownersOf: (ownerClass: number, partition: PartitionId) => PartitionOwners;
-  /** The present placement for buckets of this replication. */
-  readonly placementFor: (replication: number) => Pick<Placement, 'preferenceList'>;
-  /** Resolves when this node serves by a map with this number or a greater one. */
-  reached(number: number): Promise<void>;
+export interface PlacingLayout
+  extends Pick<
+    ClusterLayout,
+    'version' | 'serving' | 'partitions' | 'ownerClassOf' | 'ownersOf' | 'reached'
+  > {
+  readonly placementFor: (ownerClass: OwnerClass) => Pick<Placement, 'preferenceList'>;
+}
+
+/** What all parts of the coordinator share. */
+export interface CoordinatorParts {
+  readonly self: NodeId;
+  readonly env: Env;
+  readonly clientOf: (node: NodeId) => ReplicaClient;
+  readonly lists: PreferenceLists;
+  readonly metrics: Record<'readRepairs' | 'hedgedReads' | 'sharedReads', Pick<CounterSeries, 'add'>>;
+  readonly siblingAlarm: Pick<SiblingAlarm, 'noticed'>;
+}
+
+/** Raises the alarm if the record has at least as many siblings as its bucket warns about. */
+export function checkSiblings(
+  { siblingAlarm }: CoordinatorParts,
+  bucket: Bucket,
+  recordKey: Uint8Array,
+  record: VersionedRecord | undefined,
+): void {
+  const siblings = siblingsOf(record);
+  if (siblings >= bucket.siblingsWarn)
+    siblingAlarm.noticed(bucket.name, recordKey, siblings, bucket.siblingsMax);
 }
 
 export interface PreferenceListsDependencies {
@@ -198,20 +245,8 @@ export class PreferenceLists {
     const ownerClass = layout.ownerClassOf(bucket);
     if (ownerClass === undefined) throw new OperationError({ kind: 'bucket-unknown', bucket });
     const partition = partitionOf(tokenOf(hash64, recordKey), layout.partitions);
-    const {
-      homes: replicas,
-      groups,
-      coordinatingReplicas,
-      learners,
-    } = layout.ownersOf(ownerClass, partition);
-    return {
-      partition,
-      homes: replicas,
-      owners: groups,
-      coordinatingReplicas,
-      learners,
-      layoutVersion: layout.version,
-    };
+    const { homes, groups: owners, coordinatingReplicas, learners } = layout.ownersOf(ownerClass, partition);
+    return { partition, homes, owners, coordinatingReplicas, learners, layoutVersion: layout.version };
   }
 
   /** Whether there is such a bucket now. */
@@ -225,16 +260,12 @@ export class PreferenceLists {
   }
 
   /** Resolves with true when the key can be placed by a newer map, or with false when the time is up first. */
-  placeableAnew({ layoutVersion }: Placed, deadlineMs: number): Promise<boolean> {
+  async placeableAnew({ layoutVersion }: Placed, deadlineMs: number): Promise<boolean> {
     const { env, layout } = this.#deps;
-    return new Promise((resolve) => {
-      const leftMs = Math.max(0, deadlineMs - env.clock.monotonicMs());
-      const timer = env.timers.after(leftMs, () => resolve(false));
-      void layout.reached(layoutVersion + 1).then(() => {
-        timer.cancel();
-        resolve(true);
-      });
-    });
+    const arrival = new AbortController();
+    void layout.reached(layoutVersion + 1).then(() => arrival.abort());
+    await sleep(env.timers, Math.max(0, deadlineMs - env.clock.monotonicMs()), arrival.signal);
+    return arrival.signal.aborted;
   }
 
   /** The homes that are up: this node first, then the fastest. */
@@ -264,7 +295,7 @@ export class PreferenceLists {
   fallbacks({ partition, homes: replicas }: Placed, replication: number): readonly NodeId[] {
     const { self, health, layout } = this.#deps;
     const nodes: NodeId[] = [];
-    for (const node of layout.placementFor(replication).preferenceList(partition)) {
+    for (const node of layout.placementFor(stableOwnerClass(replication)).preferenceList(partition)) {
       if (nodes.length === 2 * replicas.length) break;
       if (node !== self && !replicas.includes(node) && health.isUp(node)) nodes.push(node);
     }

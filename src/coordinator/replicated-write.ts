@@ -7,9 +7,9 @@
  * If the cluster map changes meanwhile, the same version is sent again to the homes under the new map, and counting begins again.
  */
 
-import { siblingsOf, versionsBeside } from '../core/causality/record.ts';
-import { OperationError, type ReplicaFailureReason } from '../core/coordinator/failure.ts';
-import { unmetLevel } from '../core/coordinator/unmet-level.ts';
+import { versionsBeside } from '../core/causality/record.ts';
+import type { ResponseGroup } from '../core/coordinator/consistency-level.ts';
+import { OperationError, type ReplicaFailureReason, unmetLevel } from '../core/coordinator/failure.ts';
 import { type FallbackNode, WriteCore } from '../core/coordinator/write-core.ts';
 import {
   type CoordinatedWrite,
@@ -21,14 +21,34 @@ import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { SharedWait } from '../core/shared-wait.ts';
 import type { Deadlines } from '../env/deadlines.ts';
-import type { Env } from '../env/env.ts';
 import { EngineError } from '../storage/engine.ts';
-import type { CoordinatingReplica } from './coordinating-replica.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
-import type { CoordinatorObserver } from './read-coordinator.ts';
 import type { ReadRepair, RepairOutcome } from './read-repair.ts';
-import type { MergeResponse, PreferenceLists, ReplicaClient } from './replica-client.ts';
-import type { MisplacedWrite, WritePlan } from './write-plan.ts';
+import {
+  type CoordinatingReplica,
+  type CoordinatorParts,
+  checkSiblings,
+  type MergeResponse,
+  type Placed,
+} from './replica-client.ts';
+
+/** Where a write goes and what it needs. The coordinator makes a new plan under each cluster map. */
+export interface WritePlan {
+  readonly placed: Placed;
+  readonly groups: readonly ResponseGroup[];
+  /** With sloppy hand-off: the nodes that may stand in for homes, best first. */
+  readonly fallbacks: readonly NodeId[];
+  /** How many nodes could take the write when it arrived. Used in errors. */
+  readonly alive: number;
+  /** Whether this node may keep the write although it does not own the key. */
+  readonly standsIn: boolean;
+}
+
+/** The map changed before the write began. Nothing was done. */
+export interface MisplacedWrite {
+  readonly kind: 'misplaced';
+  readonly placed: Placed;
+}
 
 /** Hints for homes that miss a write. */
 export interface LeftHints {
@@ -46,16 +66,11 @@ export interface LeftHints {
   markOf(node: NodeId): number;
 }
 
-export interface ReplicatedWriteDependencies {
-  readonly self: NodeId;
-  readonly env: Env;
-  readonly clientOf: (node: NodeId) => ReplicaClient;
-  readonly lists: Pick<PreferenceLists, 'down' | 'isCurrent' | 'placeableAnew'>;
+export interface ReplicatedWriteDependencies extends CoordinatorParts {
   /** The plan of a write that has begun, under the present map. */
   readonly planAnew: (operation: WriteOperation) => WritePlan;
   readonly replica: CoordinatingReplica;
   readonly hints: LeftHints;
-  readonly observe: Pick<CoordinatorObserver, 'manySiblings'>;
   readonly repairs: Pick<ReadRepair, 'now' | 'catchUp' | 'later'>;
   /** The writes that wait for this node's disk. */
   readonly storing: SharedWait<ReplicatedWrite>;
@@ -131,8 +146,8 @@ export class ReplicatedWrite {
   #sent: SentVersion | undefined;
   /** The result of `corruptionOf` when this node had stored the version. */
   #corruption = 0;
-  /** Homes that reported a damaged record before this node had stored its own. */
-  #corruptEarly: NodeId[] | undefined;
+  /** Whether a replica reported a corrupt record before this node had stored its own. */
+  #isCorruptEarly = false;
   /** Homes for which another node keeps the record, or was asked to. */
   #stoodInFor: Set<NodeId> | undefined;
   /** Homes for which a hint was left. */
@@ -161,7 +176,7 @@ export class ReplicatedWrite {
    * asked.
    */
   #make(repaired?: Pick<RepairOutcome, 'isLost' | 'hasQuorum' | 'attempt'>): void {
-    const { replica, lists, storing, observe } = this.#deps;
+    const { replica, lists, storing } = this.#deps;
     const prepared = replica.prepare();
     if (prepared !== undefined) {
       prepared.then(() => this.#make(repaired)).catch((error) => this.#fail(error));
@@ -196,8 +211,7 @@ export class ReplicatedWrite {
       const { dot, context, bytes, replayed, record } = outcome;
       const { state } = record;
       this.#made = { dot, context, bytes, replayed, versionsHeld: versionsBeside(record, dot), state };
-      const siblings = siblingsOf(record);
-      if (siblings >= bucket.siblingsWarn) observe.manySiblings(bucket, recordKey, siblings);
+      checkSiblings(this.#deps, bucket, recordKey, record);
       if (!replayed) this.#send(this.#made);
       if (stored === undefined) this.#stored(this.#made);
       else storing.add(stored, this);
@@ -304,7 +318,7 @@ export class ReplicatedWrite {
     }
     const canBeHinted = hintable.has(reason);
     core.failed(replica, reason, canBeHinted);
-    if (reason === 'record-damaged') this.#corrupt(replica);
+    if (reason === 'record-damaged') this.#corrupt();
     this.#decide(core);
     if (canBeHinted) this.#missed(replica);
   }
@@ -354,7 +368,7 @@ export class ReplicatedWrite {
     // A replayed version is sent again only now, because the first attempt may not have been stored.
     const core = this.#sent?.core ?? this.#send(version);
     this.#state = 'counting';
-    for (const _ of this.#corruptEarly ?? []) repairs.later(bucket, recordKey);
+    if (this.#isCorruptEarly) repairs.later(bucket, recordKey);
     core.acknowledged(self, this.#sync);
     this.#decide(core);
   }
@@ -455,14 +469,10 @@ export class ReplicatedWrite {
    * A home's record is damaged, so the home takes only repairs. A repair reads what the disks hold, so it must begin after this
    * node has stored the write.
    */
-  #corrupt(replica: NodeId): void {
+  #corrupt(): void {
     const { bucket, recordKey } = this.#operation;
-    if (this.#state === 'counting' || this.#state === 'decided') {
-      this.#deps.repairs.later(bucket, recordKey);
-      return;
-    }
-    this.#corruptEarly ??= [];
-    this.#corruptEarly.push(replica);
+    if (this.#state === 'counting' || this.#state === 'decided') this.#deps.repairs.later(bucket, recordKey);
+    else this.#isCorruptEarly = true;
   }
 
   /** Leaves one hint for a home that has missed the write, or may have, unless another node keeps one or was asked to. */

@@ -6,7 +6,7 @@
  */
 
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
-import { OperationError } from '../core/coordinator/failure.ts';
+import { invalid, OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import { expires, mayHaveExpired } from '../core/linearizable/expiry.ts';
@@ -278,13 +278,10 @@ export class KeyCoordinator implements KeyOperations {
         return { kind: served.kind, state: served.state, report: this.#reportOf(acked) };
       case 'forgotten':
         throw new OperationError({ kind: 'request-forgotten' });
-      case 'id-reused':
-        throw new OperationError({
-          kind: 'invalid',
-          reason: 'request-id-reused',
-          field: 'options.request_id',
-          problem: 'this request id was used for another write: take a new one for each logical write',
-        });
+      case 'id-reused': {
+        const problem = 'this request id was used for another write: take a new one for each logical write';
+        throw invalid('options.request_id', problem, 'request-id-reused');
+      }
     }
   }
 

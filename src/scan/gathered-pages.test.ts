@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import { type PartitionId, partitionId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { GatheredPages } from './gathered-pages.ts';
-import type { PagesResponse } from './page-client.ts';
-import type { PageRequest } from './partition-pages.ts';
+import type { PageRequest, PagesResponse } from './partition-pages.ts';
 
 const range = { from: Uint8Array.of(0), to: Uint8Array.of(9) };
 const request: Omit<PageRequest, 'partition'> = {
-  ownerClass: 3,
+  ownerClass: stableOwnerClass(3),
   range,
   content: 'keys',
   withDeleted: false,

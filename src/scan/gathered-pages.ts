@@ -3,8 +3,7 @@
  * of small ones.
  */
 
-import type { PageClient, PageResponse, PagesClient } from './page-client.ts';
-import type { PageRequest } from './partition-pages.ts';
+import type { PageClient, PageRequest, PageResponse, PagesClient } from './partition-pages.ts';
 
 interface WantedPage {
   readonly request: PageRequest;

@@ -1,17 +1,17 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { Hello, ScanPartition } from '../gen/kindred/peer/v1/peer.ts';
 import { OwnPages, PeerPages, pageCalls } from './page-calls.ts';
-import type { FailedPage } from './page-client.ts';
-import { PartitionPages } from './partition-pages.ts';
+import { type FailedPage, PartitionPages } from './partition-pages.ts';
 import { PartitionScan } from './partition-scan.ts';
 
 test('a partition that is handed over while its page waits is not taken for an empty one', async () => {
-  let serving = 1;
+  const layout = { serving: 1 };
   const turn = Promise.withResolvers<void>();
   const pages = new PartitionPages({
     env: new FakeEnv(),
@@ -24,17 +24,18 @@ test('a partition that is handed over while its page waits is not taken for an e
     throttle: unthrottled,
   });
   const range = { from: Uint8Array.of(0), to: Uint8Array.of(255) };
-  const replica = new OwnPages(
-    pages,
-    () => serving,
-    () => false,
-  );
-  const what = { ownerClass: 1, content: 'keys', withDeleted: false, recordsMax: 9 } as const;
+  const replica = new OwnPages(pages, layout);
+  const what = {
+    ownerClass: stableOwnerClass(1),
+    content: 'keys',
+    withDeleted: false,
+    recordsMax: 9,
+  } as const;
   const own = replica.read({ ...what, partitions: [partitionId(1)], range }, 1);
-  const { scanPartition } = pageCalls(pages, () => serving);
+  const { scanPartition } = pageCalls(pages, layout);
   const call = ScanPartition.create({ ...range, recordsMax: 9 });
   const ofPeer = scanPartition(call, { node: 'n2', placedBy: 1, deadlineMs: 9_000 });
-  serving = 2;
+  layout.serving = 2;
   turn.resolve();
   await expect(ofPeer).rejects.toThrow(WrongLayoutError);
   expect(await own).toEqual({ kind: 'failed', reason: 'wrong-layout' });
@@ -54,12 +55,12 @@ test('a scan that needs a replica of release 0.1.0 says which node to upgrade', 
           peer.read({ ...request, partitions: [request.partition] }, placedBy) as Promise<FailedPage>,
       }),
       nearest: (nodes) => nodes,
-      reached: async () => {},
+      layout: { reached: async () => {} },
       throttle: unthrottled,
     },
     {
       ownersOf: () => ({
-        ownerClass: 1,
+        ownerClass: stableOwnerClass(1),
         groups: [{ nodes: [nodeId('n2')], responses: 1 }],
         layoutVersion: 1,
       }),

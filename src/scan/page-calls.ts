@@ -3,6 +3,7 @@
 import { MalformedError } from '../core/binary.ts';
 import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
 import { isInRange, orderOf, rangeBehind } from '../core/scan/key-range.ts';
 import {
@@ -11,18 +12,23 @@ import {
   type ScannedRecord,
   ScanPartition_Content,
 } from '../gen/kindred/peer/v1/peer.ts';
-import { type CallOutcome, replicaError } from '../peer-link/peer-calls.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import { replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
+import { request } from '../peer-link/peer-request.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
-import type { FailedPage, PagesClient, PagesResponse } from './page-client.ts';
+import { EngineError } from '../storage/engine.ts';
 import {
+  type FailedPage,
   type PagedRecord,
   PageExpiredError,
+  type PagesClient,
   type PagesRequest,
+  type PagesResponse,
   type PartitionPage,
   type PartitionPages,
+  pageBytesMax,
 } from './partition-pages.ts';
-import { reversedPage } from './reversed-page.ts';
 
 const contents = {
   keys: ScanPartition_Content.CONTENT_UNSPECIFIED,
@@ -34,11 +40,10 @@ const noBytes = new Uint8Array(0);
 /** This includes the time that a page waits for its turn and for the tokens of background work. */
 const timeoutMs = 10_000;
 
-/** Answers the pages that other nodes ask for. `serving`: the number of the map by which the node serves. */
-export function pageCalls(
-  pages: PartitionPages,
-  serving: () => number,
-): Required<Pick<PeerCallHandlers, 'scanPartition'>> {
+export type PageCalls = Required<Pick<PeerCallHandlers, 'scanPartition'>>;
+
+/** Answers the pages that other nodes ask for. */
+export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'serving'>): PageCalls {
   return {
     scanPartition: async (call, { deadlineMs, placedBy }) => {
       const { replication, partition, further, from, to, withDeleted, recordsMax, reverse } = call;
@@ -52,7 +57,7 @@ export function pageCalls(
       // Copied, because the bytes of a call are part of its frame, which may be used again while the disk is read.
       const range = to.length === 0 ? undefined : { from: from.slice(), to: to.slice(), reverse };
       const request = {
-        ownerClass: replication,
+        ownerClass: replication as OwnerClass,
         partitions,
         range,
         content,
@@ -67,7 +72,7 @@ export function pageCalls(
         return replicaError(ReplicaError_Kind.KIND_EXPIRED, error.message);
       }
       // Under a newer map this node may have dropped the partitions before it read them.
-      if (placedBy !== serving())
+      if (placedBy !== layout.serving)
         throw new WrongLayoutError('the cluster map changed while the page waited for its turn');
       const [first, ...rest] = read.map((page) => messageOf(page, reverse)) as [ScannedPartition];
       return { $case: 'scannedPartition', value: { ...first, further: rest } };
@@ -94,24 +99,21 @@ function messageOf({ records, through, hash }: PartitionPage, reverse: boolean):
 /** This node's own pages. */
 export class OwnPages implements PagesClient {
   readonly #pages: PartitionPages;
-  readonly #serving: () => number;
-  readonly #isStorageFailure: (error: unknown) => boolean;
+  readonly #layout: Pick<ClusterLayout, 'serving'>;
 
-  /** `serving`: the number of the map by which the node serves. */
-  constructor(pages: PartitionPages, serving: () => number, isStorageFailure: (error: unknown) => boolean) {
+  constructor(pages: PartitionPages, layout: Pick<ClusterLayout, 'serving'>) {
     this.#pages = pages;
-    this.#serving = serving;
-    this.#isStorageFailure = isStorageFailure;
+    this.#layout = layout;
   }
 
   async read(request: PagesRequest, placedBy: number): Promise<PagesResponse> {
-    if (placedBy !== this.#serving()) return failed('wrong-layout');
+    if (placedBy !== this.#layout.serving) return failed('wrong-layout');
     try {
       const pages = await this.#pages.read(request);
       // As in `pageCalls`.
-      return placedBy === this.#serving() ? { kind: 'pages', pages } : failed('wrong-layout');
+      return placedBy === this.#layout.serving ? { kind: 'pages', pages } : failed('wrong-layout');
     } catch (error) {
-      if (this.#isStorageFailure(error)) return failed('storage-failed');
+      if (error instanceof EngineError) return failed('storage-failed');
       throw error;
     }
   }
@@ -140,8 +142,8 @@ export class PeerPages implements PagesClient {
     return await reversedPage(first.pages[0] as PartitionPage, rest, recordsMax);
   }
 
-  #ask(request: PagesRequest, placedBy: number): Promise<ScannedPartition | FailedPage> {
-    const { ownerClass, partitions, range, content, withDeleted, recordsMax } = request;
+  async #ask(wanted: PagesRequest, placedBy: number): Promise<ScannedPartition | FailedPage> {
+    const { ownerClass, partitions, range, content, withDeleted, recordsMax } = wanted;
     const [partition, ...further] = partitions as [PartitionId];
     const value = {
       replication: ownerClass,
@@ -155,34 +157,16 @@ export class PeerPages implements PagesClient {
       reverse: range?.reverse === true,
     };
     const store = this.#link.peer?.replicaId;
-    return new Promise((resolve) => {
-      const responded = (outcome: CallOutcome): void => {
-        // A node that has lost its disk meanwhile is not the home that was chosen.
-        const isSame = this.#link.peer?.replicaId === store;
-        resolve(isSame ? replyOf(outcome) : failed('lost'));
-      };
-      this.#link.call({ $case: 'scanPartition', value }, timeoutMs, responded, placedBy);
-    });
+    const outcome = await request(this.#link, 'scanPartition', value, { timeoutMs, placedBy });
+    // A node that has lost its disk in the meantime is not the replica that was chosen.
+    if (this.#link.peer?.replicaId !== store) return failed('lost');
+    if (outcome.kind === 'reply') return outcome.value;
+    return failed(outcome.kind === 'error' ? reasonOf(outcome.error.kind) : outcome.kind);
   }
 }
 
 function failed(reason: ReplicaFailureReason): FailedPage {
   return { kind: 'failed', reason };
-}
-
-function replyOf(outcome: CallOutcome): ScannedPartition | FailedPage {
-  switch (outcome.kind) {
-    case 'reply': {
-      const { reply } = outcome;
-      if (reply.$case === 'error') return failed(reasonOf(reply.value.kind));
-      return reply.$case === 'scannedPartition' ? reply.value : failed('lost');
-    }
-    case 'timed-out':
-      return failed('timed-out');
-    case 'not-sent':
-    case 'lost':
-      return failed(outcome.kind);
-  }
 }
 
 function reasonOf(kind: ReplicaError_Kind): ReplicaFailureReason {
@@ -242,4 +226,44 @@ function textOf(bytes: Uint8Array): string {
 
 function bytesOf(text: string | undefined): Uint8Array {
   return text === undefined ? noBytes : Buffer.from(text, 'latin1');
+}
+
+/**
+ * Builds a descending page from a node whose release only lists in ascending order. This reads the whole range for each page.
+ * `first`: the first page of the range in ascending order. `read`: reads the part of the range after a record key. `recordsMax`:
+ * for the returned page, which begins with the last record of the range.
+ */
+async function reversedPage(
+  first: PartitionPage,
+  read: (after: Uint8Array) => Promise<PagesResponse>,
+  recordsMax: number,
+): Promise<PagesResponse> {
+  let last: readonly PagedRecord[] = [];
+  let isCut = false;
+  let page = first;
+  let { hash } = first;
+  for (;;) {
+    const records = [...last, ...page.records];
+    last = fitting(records, recordsMax);
+    isCut ||= last.length < records.length;
+    if (page.through === undefined) break;
+    const response = await read(page.through);
+    if (response.kind === 'failed') return response;
+    page = response.pages[0] as PartitionPage;
+    // Only if the hash was the same before every page do they all show the same records.
+    if (page.hash !== hash) hash = undefined;
+  }
+  const records = last.toReversed();
+  const through = isCut ? records.at(-1)?.key : undefined;
+  return { kind: 'pages', pages: [{ records, through, hash }] };
+}
+
+/** The last records that fit into a page: at least one. */
+function fitting(records: readonly PagedRecord[], recordsMax: number): readonly PagedRecord[] {
+  let from = records.length;
+  for (let bytes = 0; from > 0 && records.length - from < recordsMax && bytes < pageBytesMax; from--) {
+    const { key, record } = records[from - 1] as PagedRecord;
+    bytes += key.length + (record?.length ?? 0);
+  }
+  return records.slice(from);
 }

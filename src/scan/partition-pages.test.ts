@@ -3,6 +3,7 @@ import { expect, test, vi } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { partitionId, replicaId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
 import { isInRange } from '../core/scan/key-range.ts';
 import {
@@ -18,7 +19,7 @@ import { PeerPages, pageCalls } from './page-calls.ts';
 import { type PagesRequest, type PartitionPage, PartitionPages } from './partition-pages.ts';
 
 const request: PagesRequest = {
-  ownerClass: 3,
+  ownerClass: stableOwnerClass(3),
   partitions: [partitionId(1)],
   range: { from: Uint8Array.of(0), to: Uint8Array.of(255) },
   content: 'keys',
@@ -148,7 +149,7 @@ test('a few pages are under way at a time, and one that nobody waits for any mor
     hashOf: () => undefined,
     throttle: { take: () => new Promise((resolve) => grants.push(resolve)) },
   });
-  const { scanPartition } = pageCalls(pages, () => 1);
+  const { scanPartition } = pageCalls(pages, { serving: 1 });
   const call = ScanPartition.create({ from: Uint8Array.of(0), to: Uint8Array.of(255), recordsMax: 9 });
   const context = { node: 'n2', placedBy: 1 };
   const responses = Array.from({ length: 6 }, (_, at) =>

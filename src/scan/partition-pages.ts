@@ -1,19 +1,22 @@
 /** Lists the records of a partition on this node's disk, page by page. This is how a home answers a scan. */
 
 import { MalformedError } from '../core/binary.ts';
+import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
+import type { Hash64 } from '../core/layout/token.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { ListedPage, ListedRecord } from '../core/scan/joined-pages.ts';
 import type { RecordRange } from '../core/scan/key-range.ts';
 import { isLiveRecord } from '../core/scan/live-record.ts';
+import { Semaphore } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
 import type { StoredBlock, StoredEntry, StoredRead } from '../storage/stores/record-store.ts';
 
 /** What to list of a partition. */
 export interface PageRequest {
-  /** Of the bucket: see core/layout/owner-class.ts. */
-  readonly ownerClass: number;
+  readonly ownerClass: OwnerClass;
   readonly partition: PartitionId;
   /** `undefined`: only the hash is needed. */
   readonly range: RecordRange | undefined;
@@ -43,6 +46,28 @@ export interface PartitionPage extends ListedPage<PagedRecord> {
   readonly hash: string | undefined;
 }
 
+export type PageResponse = { readonly kind: 'page'; readonly page: PartitionPage } | FailedPage;
+
+export interface FailedPage {
+  readonly kind: 'failed';
+  readonly reason: ReplicaFailureReason;
+  /** The replica runs release 0.1.0, which has no scans. */
+  readonly isUnsupported?: boolean;
+}
+
+/** A home of a partition. `placedBy`: the number of the cluster map that makes it one. */
+export interface PageClient {
+  read(request: PageRequest, placedBy: number): Promise<PageResponse>;
+}
+
+/** Pages of the first partitions that were requested: at least one. */
+export type PagesResponse = { readonly kind: 'pages'; readonly pages: readonly PartitionPage[] } | FailedPage;
+
+/** A home of several partitions. */
+export interface PagesClient {
+  read(request: PagesRequest, placedBy: number): Promise<PagesResponse>;
+}
+
 export interface PartitionPagesDependencies {
   readonly env: Pick<Env, 'clock' | 'rarePath'>;
   /** See `RecordStore.blocksWithin`. Shows the state at the first `next()`. Rejects with EngineError. */
@@ -52,14 +77,14 @@ export interface PartitionPagesDependencies {
     expected: number,
   ) => AsyncIterable<readonly StoredBlock[]>;
   /** The present hash of the partition's tree. `undefined`: the tree does not match exactly what is on the disk. */
-  readonly hashOf: (ownerClass: number, partition: PartitionId) => string | undefined;
+  readonly hashOf: (ownerClass: OwnerClass, partition: PartitionId) => string | undefined;
   readonly throttle: Throttle;
 }
 
 /** The most records in all pages of one request. */
 export const pageRecordsMax = 1_024;
 /** The pages end with the record that reaches this size. */
-const pageBytesMax = 256 * 1024;
+export const pageBytesMax: number = 256 * 1024;
 /**
  * The pages also end after this many records were read, including deletions that are left out and values that were not requested.
  */
@@ -68,6 +93,24 @@ const readBytesMax = 4 * 2 ** 20;
 /** The requests that may be read, or wait for tokens, at the same time. More would only delay clients and fill the memory. */
 const readsMax = 4;
 
+/** The hash of a partition's Merkle tree. Returns `undefined` while the tree may not match the disk. */
+export function storedTreeHash(
+  replica: { changesIn(partition: PartitionId): Iterable<unknown> },
+  trees: PartitionTrees,
+  ownerClass: OwnerClass,
+  partition: PartitionId,
+): string | undefined {
+  // The trees count changes before they are on the disk.
+  for (const _ of replica.changesIn(partition)) return undefined;
+  const hash = trees.treesOf(partition)?.[trees.replications.indexOf(ownerClass)]?.hash;
+  return hash && `${hash.high}.${hash.low}`;
+}
+
+interface PartitionTrees {
+  readonly replications: readonly number[];
+  treesOf(partition: PartitionId): readonly { readonly hash: ReturnType<Hash64> }[] | undefined;
+}
+
 /** Nobody waits for the page any more. */
 export class PageExpiredError extends Error {
   override readonly name = 'PageExpiredError';
@@ -75,8 +118,7 @@ export class PageExpiredError extends Error {
 
 export class PartitionPages {
   readonly #deps: PartitionPagesDependencies;
-  readonly #waiting: (() => void)[] = [];
-  #reads = 0;
+  readonly #reads = new Semaphore(readsMax);
 
   constructor(dependencies: PartitionPagesDependencies) {
     this.#deps = dependencies;
@@ -93,18 +135,12 @@ export class PartitionPages {
     const { range } = request;
     if (range === undefined)
       return this.#hashes(request).map((hash) => ({ records: [], through: undefined, hash }));
-    if (this.#reads === readsMax) await new Promise<void>((resolve) => this.#waiting.push(resolve));
-    else this.#reads++;
-    try {
+    return await this.#reads.run(async () => {
       if (this.#deps.env.clock.monotonicMs() >= deadlineMs) throw new PageExpiredError('nobody waits for it');
       const { pages, readRecords, readBytes } = await this.#list(request, range);
       await this.#deps.throttle.take(readRecords, readBytes);
       return pages;
-    } finally {
-      const next = this.#waiting.shift();
-      if (next === undefined) this.#reads--;
-      else next();
-    }
+    });
   }
 
   #hashes({ ownerClass, partitions }: PagesRequest): readonly (string | undefined)[] {

@@ -6,24 +6,28 @@
  * any Get.
  */
 
-import { mostResponses, type ResponseGroup } from '../core/coordinator/consistency-level.ts';
-import { OperationError, type ReplicaFailure } from '../core/coordinator/failure.ts';
-import { tooFewUp, unmetLevel } from '../core/coordinator/unmet-level.ts';
+import { mostResponses, nearestReplicas, type ResponseGroup } from '../core/coordinator/consistency-level.ts';
+import { OperationError, type ReplicaFailure, tooFewUp, unmetLevel } from '../core/coordinator/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
-import { firstOfGroups } from '../core/scan/first-of-groups.ts';
 import { joinPages } from '../core/scan/joined-pages.ts';
-import { lastOfThrough, orderOf, type RecordRange, rangeThrough } from '../core/scan/key-range.ts';
-import { nearestReplicas } from '../core/scan/nearest-replicas.ts';
+import {
+  firstOfGroups,
+  lastOfThrough,
+  orderOf,
+  type RecordRange,
+  rangeThrough,
+} from '../core/scan/key-range.ts';
+import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
-import type { PageClient } from './page-client.ts';
-import type { PagedRecord, PageRequest, PartitionPage } from './partition-pages.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { PageClient, PagedRecord, PageRequest, PartitionPage } from './partition-pages.ts';
 
 /** Who owns a partition, and how many owners have to answer. */
 export interface ScannedOwners {
-  /** See core/layout/owner-class.ts. */
-  readonly ownerClass: number;
+  readonly ownerClass: OwnerClass;
   readonly groups: readonly ResponseGroup[];
   /** The number of the map with these owners. */
   readonly layoutVersion: number;
@@ -34,8 +38,7 @@ export interface PartitionScanDependencies {
   readonly clientOf: (node: NodeId) => PageClient;
   /** The nodes that are up, the nearest first. */
   readonly nearest: (nodes: readonly NodeId[]) => readonly NodeId[];
-  /** Resolves when this node serves by a map with this number or a greater one. */
-  readonly reached: (layoutVersion: number) => Promise<void>;
+  readonly layout: Pick<ClusterLayout, 'reached'>;
   readonly throttle: Throttle;
 }
 
@@ -116,7 +119,7 @@ export class PartitionScan<Read> {
       if (part === 'other-map') await this.#newerMap(owners);
       // Other homes are asked at once. The same ones may only have been busy, so there is a pause first.
       else if (this.#choose(owners).every((replica) => replicas.includes(replica)))
-        await this.#pause(pauseMs * attempt);
+        await sleep(this.#deps.env.timers, pauseMs * attempt);
     }
   }
 
@@ -233,11 +236,10 @@ export class PartitionScan<Read> {
 
   async #newerMap({ layoutVersion }: ScannedOwners): Promise<void> {
     // This node or the other one has a newer map, and the other one may have gone back to its old map.
-    await Promise.race([this.#deps.reached(layoutVersion + 1), this.#pause(newMapMs)]);
-  }
-
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => this.#deps.env.timers.after(ms, resolve));
+    await Promise.race([
+      this.#deps.layout.reached(layoutVersion + 1),
+      sleep(this.#deps.env.timers, newMapMs),
+    ]);
   }
 
   #failure({ groups }: ScannedOwners): OperationError {

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { nodeId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
 import type { PartitionScanDependencies } from './partition-scan.ts';
 import { type FoundKeys, scanRange, scanStart } from './range-scan.ts';
@@ -25,11 +26,15 @@ function scanOf(bytesOf: (partition: number) => number): {
       },
     }),
     nearest: (nodes) => nodes,
-    reached: () => Promise.resolve(),
+    layout: { reached: () => Promise.resolve() },
     throttle: unthrottled,
   };
   const options = {
-    ownersOf: () => ({ ownerClass: 1, groups: [{ nodes: [replica], responses: 1 }], layoutVersion: 1 }),
+    ownersOf: () => ({
+      ownerClass: stableOwnerClass(1),
+      groups: [{ nodes: [replica], responses: 1 }],
+      layoutVersion: 1,
+    }),
     range: { from: Uint8Array.of(0), to: Uint8Array.of(255, 255) },
     from: scanStart,
     records: true,

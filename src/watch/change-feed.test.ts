@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
+import { silentLogger } from '../observe/log.ts';
 import { ChangeFeed, type ChangesQuery, type FoundChanges } from './change-feed.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 import { SettledChanges } from './settled-changes.ts';
@@ -8,7 +10,7 @@ import { SettledChanges } from './settled-changes.ts';
 const other = nodeId('n2');
 const partition = partitionId(0);
 const share: FollowedShare = {
-  ownerClass: 0,
+  ownerClass: stableOwnerClass(0),
   partitions: [partition],
   has: (id) => id === partition,
   others: new Set([other]),
@@ -17,7 +19,7 @@ const layout: WatchedLayout = {
   version: 1,
   partitions: 1,
   partitionOf: () => partition,
-  ownerClassOf: () => 0,
+  ownerClassOf: () => stableOwnerClass(0),
   deletedBy: () => 0,
   placementFor: () => ({
     homes: () => [nodeId('n1'), other, nodeId('n3')],
@@ -169,8 +171,8 @@ test('who waits to be settled is answered when the node stops', async () => {
     layout,
     isUp: () => true,
     flush: () => Promise.resolve(),
-    compare: () => Promise.resolve(undefined),
-    onLeftOut: () => undefined,
+    compare: () => Promise.resolve({ kind: 'failed' }),
+    log: silentLogger(),
   });
   const asked = settled.settle(query(), env.clock.monotonicMs() + 5_000);
   await new Promise(setImmediate);

@@ -4,14 +4,19 @@
  * they are sent.
  */
 
-import { type PartitionId, partitionId } from '../core/identity.ts';
+import { type NodeId, type PartitionId, partitionId } from '../core/identity.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { ChangeLog } from '../core/watch/change-log.ts';
 import { type ComparedReplica, ComparedReplicas } from '../core/watch/compared-replicas.ts';
 import type { LogPlace } from '../core/watch/resume-point.ts';
 import { ChangeWaits, isWatched, type WatchedKeys } from '../core/watch/watched-keys.ts';
+import { yieldToEventLoop } from '../env/async.ts';
+import type { BackgroundService } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { RangeEntry } from '../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { StoredRead } from '../storage/stores/record-store.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 
 /** Where a record belongs. */
@@ -25,6 +30,26 @@ export interface ChangedPlace {
  * and the deletion has been collected since. Throws EngineError.
  */
 export type ShowRecord = (recordKey: Uint8Array) => Uint8Array | 'damaged' | 'forgotten';
+
+/** Followers get no record of a linearizable key, because only its leader knows its state. */
+export function showRecords(
+  layout: Pick<ClusterLayout, 'bucketOf'>,
+  records: { read(recordKey: Uint8Array): StoredRead },
+): ShowRecord {
+  return (recordKey) => {
+    const bucket = layout.bucketOf(recordKey);
+    if (bucket === undefined || bucket.conflictPolicy === 'linearizable') return noRecord;
+    const read = records.read(recordKey);
+    if (read.kind === 'damaged') return 'damaged';
+    return read.kind === 'found' ? read.record : 'forgotten';
+  };
+}
+
+/** A successful anti-entropy exchange. */
+export interface EndedExchange extends Pick<ComparedReplica, 'place'> {
+  readonly peer: NodeId;
+  readonly replication: number;
+}
 
 export interface ChangeFeedDependencies {
   readonly env: Env;
@@ -80,13 +105,13 @@ const lookMs = 1_000;
 /** Partition and key of the mark where a watch begins. No record has them. */
 const noPartition = partitionId(0);
 const noKey = new Uint8Array(0);
+const noRecord = new Uint8Array(0);
 
-export class ChangeFeed {
+export class ChangeFeed implements BackgroundService {
   readonly #deps: ChangeFeedDependencies;
   readonly #options: ChangeFeedOptions;
   readonly #waits = new ChangeWaits(nameOf);
-  /** By owner class. */
-  readonly #compared = new Map<number, ComparedReplicas>();
+  readonly #compared = new Map<OwnerClass, ComparedReplicas>();
   #log: ChangeLog | undefined;
   /** All changes up to here are on the disk. `undefined`: changes that are older than the log may still be on their way. */
   #writtenTo: number | undefined;
@@ -158,12 +183,11 @@ export class ChangeFeed {
    * A comparison with another home has ended well. A reader that continues from here knows everything that the other home held
    * when the comparison began.
    */
-  comparedWith(
-    ownerClass: number,
-    { node, begunAtMicros, place }: Pick<ComparedReplica, 'node' | 'begunAtMicros' | 'place'>,
-  ): void {
+  comparedWith({ peer: node, replication, place }: EndedExchange, begunAgoMs: number): void {
     const log = this.#log;
     if (log === undefined) return;
+    const begunAtMicros = Math.round(this.#deps.env.clock.wallMicros() - begunAgoMs * 1_000);
+    const ownerClass = replication as OwnerClass;
     this.compared(ownerClass).add({ node, begunAtMicros, heldTo: undefined, endedAt: log.end, place });
   }
 
@@ -179,7 +203,7 @@ export class ChangeFeed {
   }
 
   /** What comparisons have told about the other homes. */
-  compared(ownerClass: number): ComparedReplicas {
+  compared(ownerClass: OwnerClass): ComparedReplicas {
     let compared = this.#compared.get(ownerClass);
     if (compared === undefined) {
       compared = new ComparedReplicas();
@@ -230,7 +254,7 @@ export class ChangeFeed {
       }
       position = found.position;
       if (position < log.end) {
-        await new Promise<void>((resolve) => env.timers.endOfTick(resolve));
+        await yieldToEventLoop(env.timers);
         continue;
       }
       const waited = await this.#nextChange(log, query, untilMs);

@@ -4,25 +4,42 @@
  */
 
 import { MalformedError } from '../core/binary.ts';
-import type { RecordRange } from '../core/scan/key-range.ts';
+import type { NodeId } from '../core/identity.ts';
+import { type RecordRange, rangeBehind } from '../core/scan/key-range.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
 import type { Env } from '../env/env.ts';
-import { type FollowChanges, FollowChanges_Step, type FollowedChanges } from '../gen/kindred/peer/v1/peer.ts';
-import type { ChangeFeed, ChangesQuery } from './change-feed.ts';
+import {
+  type FollowChanges,
+  FollowChanges_Step,
+  type FollowedChanges,
+  type RangeEntry,
+  ReplicaError_Kind,
+} from '../gen/kindred/peer/v1/peer.ts';
+import type { PeerLink } from '../peer-link/peer-link.ts';
+import { request } from '../peer-link/peer-request.ts';
+import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
+import { EngineError } from '../storage/engine.ts';
+import type { RecordStore } from '../storage/stores/record-store.ts';
+import { type ChangeFeed, type ChangesQuery, pieceBytes, type ShowRecord } from './change-feed.ts';
 import type { FollowedShares } from './followed-share.ts';
-import type { HeldRecords } from './held-records.ts';
 import type { SettledChanges } from './settled-changes.ts';
+import type { ReplicaResponse } from './watcher.ts';
 
 export interface FollowCallsDependencies {
   readonly env: Pick<Env, 'clock'>;
   readonly feed: ChangeFeed;
   readonly shares: FollowedShares;
   readonly settled: SettledChanges;
-  readonly held: HeldRecords;
+  readonly self: NodeId;
+  readonly peers: { link(node: NodeId): Pick<PeerLink, 'call'> };
+  readonly records: Pick<RecordStore, 'keysIn'>;
+  readonly shown: ShowRecord;
 }
 
 /** The longest wait for a change. */
-export const waitMsMax = 10_000;
+const waitMsMax = 10_000;
+/** A replica may respond this much later than the time that it is allowed to wait. */
+const responseMs = 5_000;
 
 const nothing = new Uint8Array(0);
 const response: FollowedChanges = {
@@ -39,11 +56,39 @@ const response: FollowedChanges = {
 };
 const lost: FollowedChanges = { ...response, lost: true };
 
-/** Rejects with EngineError, and with MalformedError for an invalid question. */
-export async function serveFollower(
-  { env, feed, shares, settled, held }: FollowCallsDependencies,
+export type FollowCalls = Required<Pick<PeerCallHandlers, 'followChanges'>>;
+
+export function followCalls(deps: FollowCallsDependencies): FollowCalls {
+  return {
+    followChanges: async (call) => ({ $case: 'followedChanges', value: await serveFollower(deps, call) }),
+  };
+}
+
+/** Sends a request of a watch to a replica, which may be this node. */
+export async function askReplica(
+  deps: FollowCallsDependencies,
+  node: NodeId,
   call: FollowChanges,
-): Promise<FollowedChanges> {
+): Promise<ReplicaResponse> {
+  if (node !== deps.self) {
+    const timeoutMs = waitMsMax + responseMs;
+    const outcome = await request(deps.peers.link(node), 'followChanges', call, { timeoutMs });
+    if (outcome.kind === 'reply') return { kind: 'answer', value: outcome.value };
+    const isUnknown = outcome.kind === 'error' && outcome.error.kind === ReplicaError_Kind.KIND_INVALID;
+    return { kind: isUnknown ? 'unable' : 'unanswered' };
+  }
+  try {
+    return { kind: 'answer', value: await serveFollower(deps, call) };
+  } catch (error) {
+    // Either the store has failed and the node is stopping, or the bucket has just been deleted.
+    if (error instanceof EngineError || error instanceof MalformedError) return { kind: 'unanswered' };
+    throw error;
+  }
+}
+
+/** Rejects with EngineError, and with MalformedError for an invalid request. */
+async function serveFollower(deps: FollowCallsDependencies, call: FollowChanges): Promise<FollowedChanges> {
+  const { env, feed, shares, settled } = deps;
   const { step, homes: replicas, log, position, waitMs } = call;
   const keys = keysOf(call);
   const share = shares.of(keys, replicas);
@@ -69,7 +114,7 @@ export async function serveFollower(
       return kept === undefined ? lost : { ...response, log, done, end: kept.end };
     }
     case FollowChanges_Step.STEP_LIST: {
-      const page = await held.list(query, call);
+      const page = await listRecords(deps, query, call);
       const kept = feed.logOf(query);
       return kept === undefined ? lost : { ...response, ...page, log, end: kept.end };
     }
@@ -83,4 +128,53 @@ function keysOf({ from, to }: FollowChanges): WatchedKeys {
   if (to.length === 0) return { kind: 'key', recordKey: from.slice() };
   const range: RecordRange = { from: from.slice(), to: to.slice() };
   return { kind: 'range', range };
+}
+
+/** Where a listing goes on. */
+interface ListPosition {
+  /** Continue with the first partition that has this number or a greater one. */
+  readonly partition: number;
+  /** The last record key of this partition that was sent. Empty: none. */
+  readonly after: Uint8Array;
+}
+
+interface RecordPage extends ListPosition {
+  readonly entries: RangeEntry[];
+  /** This is the last page. */
+  readonly done: boolean;
+}
+
+/** A page ends after this many partitions, so that the log is kept even if all of them are empty. */
+const partitionsPerPage = 256;
+
+/** Lists a page of the watched records on this node, when a watch begins and after a gap. Rejects with EngineError. */
+async function listRecords(
+  { records, shown }: FollowCallsDependencies,
+  { keys, share }: ChangesQuery,
+  { partition: from, after }: ListPosition,
+): Promise<RecordPage> {
+  if (keys.kind === 'key') {
+    const { recordKey } = keys;
+    const record = shown(recordKey);
+    const entries = typeof record === 'string' ? [] : [{ key: recordKey, record }];
+    return { entries, done: true, partition: 0, after: nothing };
+  }
+  const entries: RangeEntry[] = [];
+  let bytes = 0;
+  let left = partitionsPerPage;
+  for (const partition of share.partitions) {
+    if (partition < from) continue;
+    if (left-- === 0) return { entries, done: false, partition, after: nothing };
+    const isBegun = partition === from && after.length > 0;
+    const range = isBegun ? rangeBehind(keys.range, after) : keys.range;
+    for await (const recordKey of records.keysIn(partition, range)) {
+      // Read again, because the record may have changed since the walk through the partition began.
+      const record = shown(recordKey);
+      if (typeof record === 'string') continue;
+      entries.push({ key: recordKey, record });
+      bytes += recordKey.length + record.length;
+      if (bytes >= pieceBytes) return { entries, done: false, partition, after: recordKey };
+    }
+  }
+  return { entries, done: true, partition: 0, after: nothing };
 }

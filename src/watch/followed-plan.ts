@@ -1,13 +1,14 @@
 /** Which home a watch follows for each partition, under one cluster map. */
 
-import type { Crc32 } from '../core/binary.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { chooseReplicas, planOf, planSum } from '../core/watch/followed-replicas.ts';
 import { moveWatch } from '../core/watch/moved-watch.ts';
 import type { LogPlace, ResumePoint } from '../core/watch/resume-point.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
-import { onlyPartitionOf, type WatchedLayout } from './followed-share.ts';
+import { crc32 } from '../env/crc32.ts';
+import { onlyPartitionOf } from './followed-share.ts';
+import type { WatchDependencies } from './watcher.ts';
 
 export interface FollowedPlan {
   /** The homes, in order. */
@@ -28,11 +29,7 @@ export interface MovedPlan {
   readonly point: ResumePoint;
 }
 
-export interface FollowedPlansDependencies {
-  readonly self: NodeId;
-  readonly layout: WatchedLayout;
-  readonly crc32: Crc32;
-}
+type FollowedPlansDependencies = Pick<WatchDependencies, 'self' | 'layout'>;
 
 /** The plans of one watch. */
 export class FollowedPlans {
@@ -63,7 +60,7 @@ export class FollowedPlans {
 
   /** The plan for a list of homes under the present map. `undefined`: some partition has no home in the list. */
   withList(list: readonly NodeId[]): FollowedPlan | undefined {
-    const { layout, crc32 } = this.#deps;
+    const { layout } = this.#deps;
     if (!this.hasBucket) return undefined;
     const places = planOf(list, this.#partitions, this.#replicasOf);
     if (places === undefined) return undefined;

@@ -4,37 +4,51 @@
  */
 
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
+import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import { isOfGroup } from '../core/scan/key-range.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
 
-/** The cluster map, as watches need it. `ClusterLayout` in production. */
+/** The parts of the cluster map that watches need. */
 export interface WatchedLayout {
   /** The number of the map. */
   readonly version: number;
   readonly partitions: number;
   readonly partitionOf: (recordKey: Uint8Array) => PartitionId;
-  /** See core/layout/owner-class.ts. `undefined`: there is no such bucket any more. */
-  readonly ownerClassOf: (bucket: string) => number | undefined;
+  /** `undefined`: there is no such bucket any more. */
+  readonly ownerClassOf: (bucket: string) => OwnerClass | undefined;
   /** The number of the last map that deleted a bucket with this name, or 0 if none did. */
   readonly deletedBy: (bucket: string) => number;
-  readonly placementFor: (ownerClass: number) => {
+  readonly placementFor: (ownerClass: OwnerClass) => {
     homes(partition: PartitionId): readonly NodeId[];
     ownedPartitions(node: NodeId): readonly PartitionId[];
   };
 }
 
+export function watchedLayout(layout: ClusterLayout): WatchedLayout {
+  const { partitions, hash64, ownerClassOf, placementFor } = layout;
+  return {
+    get version() {
+      return layout.version;
+    },
+    partitions,
+    ownerClassOf,
+    placementFor,
+    partitionOf: (recordKey) => partitionOf(tokenOf(hash64, recordKey), partitions),
+    deletedBy: (bucket) => layout.map.deleted?.find(({ name }) => name === bucket)?.by ?? 0,
+  };
+}
+
 /** A key, and the keys of a group, belong to one partition. `undefined`: the range covers all partitions. */
-export function onlyPartitionOf(
-  keys: WatchedKeys,
-  { partitionOf }: Pick<WatchedLayout, 'partitionOf'>,
-): PartitionId | undefined {
-  if (keys.kind === 'key') return partitionOf(keys.recordKey);
-  return isOfGroup(keys.range) ? partitionOf(keys.range.from) : undefined;
+export function onlyPartitionOf(keys: WatchedKeys, layout: WatchedLayout): PartitionId | undefined {
+  if (keys.kind === 'key') return layout.partitionOf(keys.recordKey);
+  return isOfGroup(keys.range) ? layout.partitionOf(keys.range.from) : undefined;
 }
 
 export interface FollowedShare {
-  readonly ownerClass: number;
+  readonly ownerClass: OwnerClass;
   /** Ascending. */
   readonly partitions: readonly PartitionId[];
   has(partition: PartitionId): boolean;
@@ -77,7 +91,7 @@ export class FollowedShares {
   }
 
   /** `among`: the partitions that are watched. */
-  #shareOf(ownerClass: number, list: readonly string[], among: readonly PartitionId[]): FollowedShare {
+  #shareOf(ownerClass: OwnerClass, list: readonly string[], among: readonly PartitionId[]): FollowedShare {
     const placement = this.#layout.placementFor(ownerClass);
     const others = new Set<NodeId>();
     const partitions = among.filter((partition) => {

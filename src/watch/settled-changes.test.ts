@@ -1,7 +1,9 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { passUntil } from '../../test/support/fakes/scripted-replicas.ts';
-import { type NodeId, nodeId, partitionId } from '../core/identity.ts';
+import { nodeId, partitionId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
+import { silentLogger } from '../observe/log.ts';
 import { ChangeFeed } from './change-feed.ts';
 import { SettledChanges } from './settled-changes.ts';
 
@@ -12,11 +14,11 @@ const layout = {
   version: 1,
   partitions: 2,
   partitionOf: () => partitionId(0),
-  ownerClassOf: () => 0,
+  ownerClassOf: () => stableOwnerClass(0),
   deletedBy: () => 0,
   placementFor: () => placement,
 };
-const share = { ownerClass: 0, partitions, has: () => true, others: new Set([other]) };
+const share = { ownerClass: stableOwnerClass(0), partitions, has: () => true, others: new Set([other]) };
 const keys = { kind: 'range', range: { from: Uint8Array.of(0), to: Uint8Array.of(0xff) } } as const;
 
 test('a key that cannot be repaired delays a watch, and then leaves out its own partition', async () => {
@@ -34,15 +36,20 @@ test('a key that cannot be repaired delays a watch, and then leaves out its own 
     },
     { logBytes: 64 * 1024, keepMs: 60_000 },
   );
-  const leftOut: (readonly [NodeId, ...number[]])[] = [];
+  const leftOut: unknown[] = [];
   const settled = new SettledChanges({
     env,
     feed,
     layout,
     isUp: () => true,
     flush: nothing,
-    compare: async () => ({ place: { log: 7, position: 3 }, left: new Set([partitionId(1)]) }),
-    onLeftOut: (node, left) => leftOut.push([node, ...left]),
+    compare: async () => ({
+      kind: 'equal',
+      mapNumber: 1,
+      place: { log: 7, position: 3 },
+      left: new Set([partitionId(1)]),
+    }),
+    log: { warn: (fields: unknown) => void leftOut.push(fields) },
   });
   const { log, position } = feed.mark() ?? { log: 0, position: 0 };
   let isDone: boolean | undefined;
@@ -54,7 +61,7 @@ test('a key that cannot be repaired delays a watch, and then leaves out its own 
   await passUntil(env, () => isDone !== undefined);
   await settling;
   expect(isDone).toBe(true);
-  expect(leftOut).toEqual([[other, 1]]);
+  expect(leftOut).toEqual([{ peer: other, partitions: [1] }]);
   // Nobody knows all that the other home held.
   expect(feed.knownUntil(share, position)).toBe(0);
   expect(feed.others(share, position)).toEqual([]);
@@ -93,8 +100,8 @@ test('a watch whose bucket gets other homes meanwhile has to ask again', async (
     layout: changing,
     isUp: () => true,
     flush: nothing,
-    compare: async () => undefined,
-    onLeftOut: () => undefined,
+    compare: async () => ({ kind: 'failed' }),
+    log: silentLogger(),
   });
   const { log, position } = feed.mark() ?? { log: 0, position: 0 };
   let isDone: boolean | undefined;

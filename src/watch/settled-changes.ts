@@ -10,9 +10,12 @@
 
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { ComparedReplica } from '../core/watch/compared-replicas.ts';
 import { othersNeeded } from '../core/watch/followed-replicas.ts';
+import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
+import type { Logger } from '../observe/log.ts';
 import type { ChangeFeed, ChangesQuery } from './change-feed.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 
@@ -24,20 +27,21 @@ export interface SettledChangesDependencies {
   /** Brings everything that was queued before to the disk. Rejects with EngineError. */
   readonly flush: () => Promise<void>;
   /**
-   * Makes this node and another home equal, in all partitions that they share or for some keys. `undefined`: that was not
-   * possible. Rejects with EngineError.
+   * Makes this node and another home equal, in all partitions that they share or for some keys.
+   * Rejects with EngineError.
    */
   readonly compare: (
     node: NodeId,
-    ownerClass: number,
+    ownerClass: OwnerClass,
     keys: readonly Uint8Array[] | undefined,
-  ) => Promise<EqualReplicas | undefined>;
-  /** Called when watches no longer wait for keys in these partitions. */
-  readonly onLeftOut: (node: NodeId, partitions: ReadonlySet<PartitionId>) => void;
+  ) => Promise<EqualReplicas | { readonly kind: 'looked' | 'not-ready' | 'stopped' | 'failed' }>;
+  readonly log: Pick<Logger, 'warn'>;
 }
 
 /** A comparison that ended well. */
 export interface EqualReplicas {
+  readonly kind: 'equal';
+  readonly mapNumber: number;
   /** See `ComparedReplica`. */
   readonly place: ComparedReplica['place'];
   /** Partitions with keys that cannot be repaired. */
@@ -78,12 +82,12 @@ export class SettledChanges {
       if (keys.kind === 'key') {
         if (await this.#settleKey(keys.recordKey, share)) return true;
         if (clock.monotonicMs() >= untilMs) return false;
-        await this.#pause(retryMs);
+        await sleep(env.timers, retryMs);
         continue;
       }
       if (this.#isSettled(share, position)) return true;
       if (clock.monotonicMs() >= untilMs) return false;
-      await Promise.race([this.#run(share), this.#pause(untilMs - clock.monotonicMs())]);
+      await Promise.race([this.#run(share), sleep(env.timers, Math.max(0, untilMs - clock.monotonicMs()))]);
     }
   }
 
@@ -103,14 +107,14 @@ export class SettledChanges {
     recordKey: Uint8Array,
     { ownerClass, others, partitions }: FollowedShare,
   ): Promise<boolean> {
-    const { layout, flush, compare, isUp } = this.#deps;
+    const { layout, flush, isUp } = this.#deps;
     const copies =
       partitions[0] === undefined ? 0 : layout.placementFor(ownerClass).homes(partitions[0]).length;
     let missing = othersNeeded(copies, quorumOf(copies));
     if (missing <= 0) return true;
     await flush();
     for (const node of others) {
-      if (isUp(node) && (await compare(node, ownerClass, [recordKey])) !== undefined) missing--;
+      if (isUp(node) && (await this.#compare(node, ownerClass, [recordKey])) !== undefined) missing--;
       if (missing === 0) break;
     }
     if (missing === 0) await flush();
@@ -130,7 +134,7 @@ export class SettledChanges {
   }
 
   async #compareAll(share: FollowedShare): Promise<void> {
-    const { env, feed, layout, flush, compare, isUp } = this.#deps;
+    const { env, feed, layout, flush, isUp } = this.#deps;
     const { ownerClass, others } = share;
     const log = feed.begin();
     if (log === undefined) return;
@@ -141,7 +145,7 @@ export class SettledChanges {
       if (layout.version !== version || this.#isSettled(share, heldTo)) return;
       if (!isUp(node)) continue;
       const begunAtMicros = env.clock.wallMicros();
-      const equal = await compare(node, ownerClass, undefined);
+      const equal = await this.#compare(node, ownerClass, undefined);
       // Trees include changes on their way to the disk, but clients see only what is on the disk.
       if (equal !== undefined) await flush();
       // Under another map the node may own other partitions, and another log has other positions.
@@ -150,10 +154,20 @@ export class SettledChanges {
       const told = equal.left === undefined ? { begunAtMicros, place: equal.place } : nothingTold;
       feed.compared(ownerClass).add({ node, heldTo, endedAt: log.end, ...told });
     }
-    if (layout.version === version && !this.#isSettled(share, heldTo)) await this.#pause(retryMs);
+    if (layout.version === version && !this.#isSettled(share, heldTo)) await sleep(env.timers, retryMs);
   }
 
-  #isEnough(ownerClass: number, node: NodeId, { left }: EqualReplicas): boolean {
+  /** An exchange under another map doesn't count, because the two nodes may share other partitions now. */
+  async #compare(
+    node: NodeId,
+    ownerClass: OwnerClass,
+    keys: readonly Uint8Array[] | undefined,
+  ): Promise<EqualReplicas | undefined> {
+    const outcome = await this.#deps.compare(node, ownerClass, keys);
+    return outcome.kind === 'equal' && outcome.mapNumber === this.#deps.layout.version ? outcome : undefined;
+  }
+
+  #isEnough(ownerClass: OwnerClass, node: NodeId, { left }: EqualReplicas): boolean {
     const nowMs = this.#deps.env.clock.monotonicMs();
     const name = `${ownerClass} ${node}`;
     if (left === undefined) {
@@ -163,12 +177,10 @@ export class SettledChanges {
     const sinceMs = this.#leftSinceMs.get(name) ?? nowMs;
     this.#leftSinceMs.set(name, sinceMs);
     if (nowMs - sinceMs < repairMs) return false;
-    this.#deps.onLeftOut(node, left);
+    this.#deps.log.warn(
+      { peer: node, partitions: [...left] },
+      'some keys of these partitions cannot be repaired: a watch that begins now may miss what was written there before',
+    );
     return true;
-  }
-
-  #pause(pauseMs: number): Promise<void> {
-    const { timers } = this.#deps.env;
-    return new Promise((resolve) => timers.after(Math.max(0, pauseMs), resolve));
   }
 }

@@ -9,6 +9,7 @@
 import type { NodeId } from '../core/identity.ts';
 import { laterPlaces, placesOfOthers, stillAhead } from '../core/watch/moved-watch.ts';
 import type { FollowedPlace, LogPlace, ResumePoint } from '../core/watch/resume-point.ts';
+import { Semaphore, sleep } from '../env/async.ts';
 import type { Timer } from '../env/env.ts';
 import { type FollowChanges, FollowChanges_Step, type FollowedChanges } from '../gen/kindred/peer/v1/peer.ts';
 import type { FollowedPlan, FollowedPlans } from './followed-plan.ts';
@@ -79,7 +80,7 @@ export class WatchRound {
   /** The client has been told that all homes are settled. */
   #isSynced: boolean;
   /** Messages are sent one at a time. Homes with more to send wait for their turn. */
-  #turn: Promise<void> = Promise.resolve();
+  readonly #sending = new Semaphore(1);
   #telling: Promise<void> = Promise.resolve();
   #waiting = 0;
   #toldAtMs: number;
@@ -268,7 +269,7 @@ export class WatchRound {
         const nowMs = env.clock.monotonicMs();
         if (isUp(node)) reachedMs = nowMs;
         else if (nowMs - reachedMs >= unreachableMsMax) this.end({});
-        await new Promise<void>((resolve) => env.timers.after(retryMs, resolve));
+        await sleep(env.timers, retryMs);
       }
     }
     return undefined;
@@ -296,22 +297,16 @@ export class WatchRound {
   }
 
   /** `make` is called when it is the message's turn, so that the message contains the positions of that moment. */
-  async #tell(make: () => WatchMessage): Promise<void> {
-    const before = this.#turn;
-    const { promise, resolve } = Promise.withResolvers<void>();
-    this.#turn = promise;
+  #tell(make: () => WatchMessage): Promise<void> {
     this.#waiting++;
-    try {
-      await before;
-      if (this.#isOver || this.#watcher.isGone) return;
+    const send = async (): Promise<void> => {
+      if (this.#isOver || this.#watcher.signal.aborted) return;
       const message = make();
       this.#toldAtMs = this.#deps.env.clock.monotonicMs();
       this.#telling = this.#watcher.tell(message);
       await this.#telling;
-    } finally {
-      this.#waiting--;
-      resolve();
-    }
+    };
+    return this.#sending.run(send).finally(() => this.#waiting--);
   }
 
   #look(): void {

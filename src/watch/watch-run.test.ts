@@ -23,13 +23,9 @@ function watching(
 ) {
   const env = new FakeEnv();
   const told: WatchMessage[] = [];
-  const gone = Promise.withResolvers<void>();
-  let isGone = false;
+  const client = new AbortController();
   const watcher = {
-    get isGone() {
-      return isGone;
-    },
-    onGone: (then: () => void) => void gone.promise.then(then),
+    signal: client.signal,
     tell: (message: WatchMessage) => {
       told.push(message);
       return take(message);
@@ -38,8 +34,7 @@ function watching(
   const keys = { kind: 'range', range: recordRangeOf('b', allKeys) } as const;
   const run = runWatch(scriptedReplicas(env, script), { keys, isCurrentWanted, resume }, watcher);
   const leave = async (): Promise<void> => {
-    isGone = true;
-    gone.resolve();
+    client.abort();
     await run;
   };
   return { env, told, run, leave };

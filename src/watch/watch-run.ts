@@ -7,7 +7,7 @@
 import { OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { isLater, type LogPlace, type ResumePoint } from '../core/watch/resume-point.ts';
-import type { Env } from '../env/env.ts';
+import { sleep } from '../env/async.ts';
 import { FollowedPlans } from './followed-plan.ts';
 import { WatchRound } from './watch-round.ts';
 import type { WatchDependencies, Watcher, WatchRequest } from './watcher.ts';
@@ -26,7 +26,8 @@ export async function runWatch(
 ): Promise<void> {
   const { env, onGap } = dependencies;
   const plans = new FollowedPlans(dependencies, request.keys);
-  const gone = new Promise<void>((resolve) => watcher.onGone(resolve));
+  const { signal } = watcher;
+  const gone = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()));
   const unable = new Set<NodeId>();
   /** For each node, the place up to which its log is known to be lost. */
   const lost = new Map<NodeId, LogPlace>();
@@ -37,7 +38,7 @@ export async function runWatch(
   };
   let point: ResumePoint | undefined = request.resume;
   let isGap = false;
-  while (!watcher.isGone) {
+  while (!signal.aborted) {
     if (!plans.hasBucket) throw new OperationError({ kind: 'bucket-unknown', bucket: plans.bucket });
     // A client that wanted everything that exists, and has not got all of it, has to start again.
     const isWhole = point?.isSynced === true || !request.isCurrentWanted;
@@ -63,10 +64,6 @@ export async function runWatch(
       isGap = false;
       point = round.point;
     }
-    await Promise.race([gone, pause(env)]);
+    await sleep(env.timers, pauseMs, signal);
   }
-}
-
-function pause({ timers }: Env): Promise<void> {
-  return new Promise((resolve) => timers.after(pauseMs, resolve));
 }

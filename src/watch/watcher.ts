@@ -1,6 +1,5 @@
 /** A client that watches: what it asks for, what it is sent, and what the node needs for that. */
 
-import type { Crc32 } from '../core/binary.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { ResumePoint } from '../core/watch/resume-point.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
@@ -27,9 +26,8 @@ export interface WatchMessage {
 
 /** The client. */
 export interface Watcher {
-  readonly isGone: boolean;
-  /** Calls back when the client is gone. */
-  onGone(gone: () => void): void;
+  /** Aborted when the client is gone. */
+  readonly signal: AbortSignal;
   /** Resolves when there is room for the next message. Rejects when nothing more can be sent. */
   tell(message: WatchMessage): Promise<void>;
 }
@@ -46,7 +44,6 @@ export interface WatchDependencies {
   readonly env: Env;
   readonly self: NodeId;
   readonly layout: WatchedLayout;
-  readonly crc32: Crc32;
   readonly isUp: (node: NodeId) => boolean;
   /** Asks a home, which may be this node. Never rejects. */
   readonly ask: (node: NodeId, query: FollowChanges) => Promise<ReplicaResponse>;

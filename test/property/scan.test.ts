@@ -7,12 +7,12 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { OperationError } from '../../src/core/coordinator/failure.ts';
 import { type NodeId, nodeId } from '../../src/core/identity.ts';
+import { stableOwnerClass } from '../../src/core/layout/owner-class.ts';
 import { unthrottled } from '../../src/core/rate-limit/throttle.ts';
 import { isInRange } from '../../src/core/scan/key-range.ts';
 import type { ScanPosition } from '../../src/core/scan/resume-token.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
-import type { PageResponse } from '../../src/scan/page-client.ts';
-import type { PageRequest } from '../../src/scan/partition-pages.ts';
+import type { PageRequest, PageResponse } from '../../src/scan/partition-pages.ts';
 import type { PartitionScanDependencies } from '../../src/scan/partition-scan.ts';
 import { type FoundKeys, scanRange, scanStart } from '../../src/scan/range-scan.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
@@ -71,7 +71,7 @@ test('a value on a majority is found once, in order, with any breaks; a deletion
             read: async (request) => pageOf(replicas.get(node) as Held, request, random),
           }),
           nearest: (nodes) => [...nodes].sort(() => random.between(0, 2) - 1),
-          reached: () => Promise.resolve(),
+          layout: { reached: () => Promise.resolve() },
           throttle: unthrottled,
         };
         const newest = (key: number, nodes: readonly NodeId[] = primaries): number =>
@@ -83,7 +83,7 @@ test('a value on a majority is found once, in order, with any breaks; a deletion
             dependencies,
             {
               ownersOf: () => ({
-                ownerClass: 3,
+                ownerClass: stableOwnerClass(3),
                 groups: [{ nodes: primaries, responses: 2 }],
                 layoutVersion: 1,
               }),

@@ -1,10 +1,6 @@
 /** What a client is about to do, and the messages that say so. A retry sends the very same message. */
 
-import {
-  blindWriteMessage,
-  durabilityMessage,
-  levelMessage,
-} from '../../src/api/key-value/request-options.ts';
+import { blindWrites, durabilities, levelMessage } from '../../src/api/key-value/request-options.ts';
 import { assert } from '../../src/core/assert.ts';
 import type { Duration } from '../../src/gen/google/protobuf/duration.ts';
 import type {
@@ -117,9 +113,7 @@ export function writeOptionsMessage(
   return {
     strength: strengthMessage(write.level, write.levelForm),
     handoff: write.sloppy ? Handoff.HANDOFF_SLOPPY : Handoff.HANDOFF_UNSPECIFIED,
-    durability: write.durabilityNamed
-      ? durabilityMessage(write.durability)
-      : Durability.DURABILITY_UNSPECIFIED,
+    durability: write.durabilityNamed ? durabilities[write.durability] : Durability.DURABILITY_UNSPECIFIED,
     requestId: write.requestId ?? noBytes,
   };
 }
@@ -147,7 +141,7 @@ function causalityMessage(causality: IntendedCausality): PutRequest['causality']
       return undefined;
     case 'blind': {
       if (!causality.named) return undefined;
-      const value = blindWriteMessage(causality.mode);
+      const value = blindWrites[causality.mode];
       return { $case: 'blind', value };
     }
   }

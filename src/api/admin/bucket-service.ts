@@ -14,12 +14,7 @@ import {
 import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
 import { type Service, service } from '../../grpc-server/service.ts';
 import { checkBucketName, namedBucket } from '../key-value/named-key.ts';
-import {
-  blindWriteMessage,
-  durabilityMessage,
-  handoffMessage,
-  levelMessage,
-} from '../key-value/request-options.ts';
+import { blindWrites, durabilities, handoffs, levelMessage } from '../key-value/request-options.ts';
 
 /** Most buckets in one page of ListBuckets. */
 const pageSizeMax = 1000;
@@ -68,10 +63,10 @@ function bucketMessage(bucket: Bucket): WireBucket {
     replication: bucket.replication,
     defaultRead: levelMessage(bucket.readLevel),
     defaultWrite: levelMessage(bucket.writeLevel),
-    defaultHandoff: handoffMessage(bucket.handoff),
-    defaultDurability: durabilityMessage(bucket.durability),
+    defaultHandoff: handoffs[bucket.handoff],
+    defaultDurability: durabilities[bucket.durability],
     conflictPolicy: policies[bucket.conflictPolicy],
-    defaultBlindWrite: blindWriteMessage(bucket.blindWrite),
+    defaultBlindWrite: blindWrites[bucket.blindWrite],
     warnSiblings: bucket.siblingsWarn,
     maxSiblings: bucket.siblingsMax,
     defaultTtl: bucket.ttlMs === undefined ? undefined : durationOfMs(bucket.ttlMs),

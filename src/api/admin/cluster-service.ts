@@ -5,6 +5,7 @@ import { onBucket, onCluster } from '../../core/access/permission.ts';
 import type { ChangeStep, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
 import { nodeId } from '../../core/identity.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
 import {
   type BucketCopies,
@@ -205,8 +206,9 @@ function ownedFraction(
   role: MemberStatus['role'],
   { partitions, replication, placementFor, heldPartitions }: ClusterDependencies['layout'],
 ): number {
-  if (role === 'member') return placementFor(replication).ownedFraction(id);
-  return heldPartitions(replication, id).length / partitions;
+  const ownerClass = stableOwnerClass(replication);
+  if (role === 'member') return placementFor(ownerClass).ownedFraction(id);
+  return heldPartitions(ownerClass, id).length / partitions;
 }
 
 /** A node that owns nothing. */

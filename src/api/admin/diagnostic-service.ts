@@ -4,21 +4,19 @@ import { status } from '@grpc/grpc-js';
 import type { Coordination, ReplicaView } from '../../coordinator/operation.ts';
 import { keyTarget, onBucketOrAll, onCluster, onKey } from '../../core/access/permission.ts';
 import { dotText, type VectorClock } from '../../core/causality/clocks.ts';
-import {
-  distinctVersions,
-  hasLiveState,
-  isLive,
-  mergeRecords,
-  type VersionedRecord,
-} from '../../core/causality/record.ts';
+import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../../core/causality/record.ts';
 import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
+import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
-import type { HotSpots } from '../../core/traffic/hot-spots.ts';
+import type { HotName, HotSpots } from '../../core/traffic/hot-spots.ts';
 import type { Env } from '../../env/env.ts';
 import {
   DiagnosticServiceDefinition,
   type GetHotSpotsRequest,
+  type GetHotSpotsResponse,
+  type HotKey,
   type InspectKeyRequest,
   type InspectKeyResponse,
   type MeasureDivergenceRequest,
@@ -31,8 +29,7 @@ import { type Call, type Service, service } from '../../grpc-server/service.ts';
 import { mergedVersion } from '../key-value/merged-value.ts';
 import { type KeyLimits, namedBucket, namedKey } from '../key-value/named-key.ts';
 import { versionMessage } from '../key-value/read-response.ts';
-import { drawKeys, measureDivergence, type SampledStore } from './divergence.ts';
-import { hotSpotsResponse } from './hot-spots.ts';
+import { drawKeys, measureDivergence, mergeViews, type SampledStore } from './divergence.ts';
 import { nodeMessage, nodeStateMessage, type TopologyDependencies } from './topology-service.ts';
 
 /** How a node is doing. `gauges` are figures by name, with the unit at the end. `alarms` are sentences about what needs attention. */
@@ -72,16 +69,9 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         const { bucket, recordKey } = namedKey(request.key, topology.buckets, limits);
         const views = await coordination.inspect(recordKey, bucket, call.deadlineMs);
         const nowMicros = env.clock.wallMicros();
-        const placement = topology.placementFor(bucket.replication);
+        const placement = topology.placementFor(stableOwnerClass(bucket.replication));
         const partition = partitionOf(tokenOf(topology.hash64, recordKey), placement.layout.partitions);
-        let merged: VersionedRecord | undefined;
-        for (const { response } of views) {
-          if (response.kind !== 'found') continue;
-          merged =
-            merged === undefined
-              ? response.record
-              : mergeRecords(merged, response.record, bucket.conflictPolicy);
-        }
+        const merged = mergeViews(views, bucket);
         return {
           replicas: views.map((view) => ({
             nodeId: view.node,
@@ -235,4 +225,32 @@ function stateSentence(merged: VersionedRecord | undefined, nowMicros: number, a
 function list(nodes: readonly string[]): string {
   if (nodes.length < 2) return nodes.join('');
   return `${nodes.slice(0, -1).join(', ')} and ${nodes.at(-1)}`;
+}
+
+const hotSpotsDefault = 10;
+const hotSpotsMax = 100;
+
+/** Throws OperationError. */
+function hotSpotsResponse(
+  hotSpots: HotSpots,
+  { limit }: GetHotSpotsRequest,
+  nowMs: number,
+): GetHotSpotsResponse {
+  if (limit > hotSpotsMax) throw invalid('limit', `is ${grouped(limit)}; the limit is ${hotSpotsMax}`);
+  const { seconds, perSecond, reads, writes, callers } = hotSpots.report(
+    limit === 0 ? hotSpotsDefault : limit,
+    nowMs,
+  );
+  return {
+    period: seconds === 0 ? undefined : durationOfMs(seconds * 1000),
+    operationsPerSecond: perSecond,
+    read: reads.map(hotKey),
+    written: writes.map(hotKey),
+    callers: callers.map(({ name, perSecond: operationsPerSecond }) => ({ name, operationsPerSecond })),
+  };
+}
+
+/** The name is that of `nameOf`: a character for each byte. */
+function hotKey({ name, perSecond: operationsPerSecond }: HotName): HotKey {
+  return { key: splitRecordKey(Buffer.from(name, 'latin1')), operationsPerSecond };
 }

@@ -8,6 +8,7 @@ import { covers, descends, dotText, emptyClock } from '../../core/causality/cloc
 import { mergeRecords, type VersionedRecord } from '../../core/causality/record.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
+import { forEachConcurrently } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
 
@@ -91,35 +92,23 @@ export async function measureDivergence(
 ): Promise<Divergence> {
   let sampled = 0;
   let divergent = 0;
-  let unknown = 0;
   const silent = new Set<NodeId>();
   let oldestMicros: number | undefined;
-  let next = 0;
-  const worker = async (): Promise<void> => {
-    while (next < keys.length) {
-      const { bucket, recordKey } = keys[next++] as SampledKey;
-      if (env.clock.monotonicMs() >= deadlineMs) {
-        unknown++;
-        continue;
-      }
-      const views = await coordination.inspect(recordKey, bucket, deadlineMs);
-      const compared = compareViews(views, bucket);
-      if (compared === 'unknown') {
-        unknown++;
-        for (const { node, response } of views) if (response.kind === 'unreachable') silent.add(node);
-        continue;
-      }
-      sampled++;
-      if (!compared.differ) continue;
-      divergent++;
-      const { lackedSinceMicros: since } = compared;
-      if (since !== undefined && (oldestMicros === undefined || since < oldestMicros)) oldestMicros = since;
-    }
-  };
-  await Promise.all(Array.from({ length: Math.min(inspectedAtOnce, keys.length) }, worker));
+  await forEachConcurrently(keys, inspectedAtOnce, async ({ bucket, recordKey }) => {
+    if (env.clock.monotonicMs() >= deadlineMs) return;
+    const views = await coordination.inspect(recordKey, bucket, deadlineMs);
+    for (const { node, response } of views) if (response.kind === 'unreachable') silent.add(node);
+    const compared = compareViews(views, bucket);
+    if (compared === 'unknown') return;
+    sampled++;
+    if (!compared.differ) return;
+    divergent++;
+    const { lackedSinceMicros: since } = compared;
+    if (since !== undefined && (oldestMicros === undefined || since < oldestMicros)) oldestMicros = since;
+  });
   const nowMicros = env.clock.wallMicros();
   const oldestMs = oldestMicros === undefined ? undefined : Math.max(0, nowMicros - oldestMicros) / 1_000;
-  return { sampled, divergent, unknown, unansweredBy: [...silent].sort(), oldestMs };
+  return { sampled, divergent, unknown: keys.length - sampled, unansweredBy: [...silent].sort(), oldestMs };
 }
 
 /** Whether the replicas of a key differ, and when the oldest write was made that one of them lacks. */
@@ -128,12 +117,7 @@ export function compareViews(
   bucket: Pick<Bucket, 'conflictPolicy'>,
 ): 'unknown' | { readonly differ: boolean; readonly lackedSinceMicros: number | undefined } {
   if (views.some(({ response }) => response.kind === 'unreachable')) return 'unknown';
-  let merged: VersionedRecord | undefined;
-  for (const { response } of views) {
-    if (response.kind !== 'found') continue;
-    merged =
-      merged === undefined ? response.record : mergeRecords(merged, response.record, bucket.conflictPolicy);
-  }
+  const merged = mergeViews(views, bucket);
   if (new Set(views.map(nameOf)).size <= 1 && !views.some(({ response }) => response.kind === 'damaged')) {
     return { differ: false, lackedSinceMicros: undefined };
   }
@@ -151,6 +135,15 @@ export function compareViews(
       lackedSinceMicros = state.changedAt;
   }
   return { differ: true, lackedSinceMicros };
+}
+
+/** Merges the records that the replicas have returned. */
+export function mergeViews(
+  views: readonly ReplicaView[],
+  { conflictPolicy }: Pick<Bucket, 'conflictPolicy'>,
+): VersionedRecord | undefined {
+  const records = views.flatMap(({ response }) => (response.kind === 'found' ? [response.record] : []));
+  return records.length === 0 ? undefined : records.reduce((a, b) => mergeRecords(a, b, conflictPolicy));
 }
 
 /** A text that is equal for equal records. Clock and dots are enough, because a dot names one value. */

@@ -4,6 +4,7 @@ import { onAnything, onKey } from '../../core/access/permission.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { type Layout, type LayoutMember, ringNameOf } from '../../core/layout/layout.ts';
+import { type OwnerClass, stableOwnerClass } from '../../core/layout/owner-class.ts';
 import type { Placement } from '../../core/layout/placement.ts';
 import { virtualNodeCount, virtualNodeName } from '../../core/layout/ring.ts';
 import {
@@ -14,6 +15,7 @@ import {
   tokenOf,
   tokenText,
 } from '../../core/layout/token.ts';
+import { sleep } from '../../env/async.ts';
 import type { Timers } from '../../env/env.ts';
 import {
   type Node,
@@ -57,8 +59,7 @@ export interface TopologyDependencies {
   readonly buckets: ReadonlyMap<string, Bucket>;
   /** The layout in use. */
   readonly layout: () => Layout;
-  /** The placement for buckets of this replication. */
-  readonly placementFor: (replication: number) => Placement;
+  readonly placementFor: (ownerClass: OwnerClass) => Placement;
   readonly viewOf: (node: NodeId) => NodeView;
   /** Calls the listener whenever the view of a node may have changed. Returns a function that ends this. */
   readonly onViewChange: (listener: () => void) => () => void;
@@ -90,7 +91,7 @@ export function topologyService(dependencies: TopologyDependencies, limits: KeyL
       watchTopology: ({ includeTokens }, call) => watchTopology(dependencies, includeTokens, call),
       async locate({ key }) {
         const { bucket, recordKey } = namedKey(key, buckets, limits);
-        const placement = placementFor(bucket.replication);
+        const placement = placementFor(stableOwnerClass(bucket.replication));
         const token = tokenOf(hash64, recordKey);
         const partition = partitionOf(token, placement.layout.partitions);
         return {
@@ -105,7 +106,7 @@ export function topologyService(dependencies: TopologyDependencies, limits: KeyL
       },
       async getPlacement({ bucket }) {
         const { replication } = namedBucket(bucket, buckets, 'bucket');
-        const placement = placementFor(replication);
+        const placement = placementFor(stableOwnerClass(replication));
         return {
           topologyEpoch: dependencies.layout().version,
           hash: hashName,
@@ -161,9 +162,7 @@ async function watchTopology(
       if (now.join() === shown) continue;
       shown = now.join();
       await call.send({ topology });
-      await new Promise<void>((resolve) => {
-        dependencies.timers.after(gatherMs, resolve);
-      });
+      await sleep(dependencies.timers, gatherMs);
     }
   } finally {
     stop();
@@ -195,7 +194,7 @@ export function nodeMessage(id: NodeId, dependencies: TopologyDependencies, incl
     zone: member.zone,
     state: states[view.state],
     tokens: includeTokens ? tokensOf(member, dependencies.hash64) : [],
-    ownedFraction: dependencies.placementFor(layout.replication).ownedFraction(id),
+    ownedFraction: dependencies.placementFor(stableOwnerClass(layout.replication)).ownedFraction(id),
     clockSkew: view.clockAheadMs === undefined ? undefined : durationOfMs(view.clockAheadMs),
     version: view.softwareVersion ?? '',
     upSince: view.upSinceMicros === undefined ? undefined : timestampOf(view.upSinceMicros),

@@ -7,7 +7,7 @@ import { ConflictMode as WireConflictMode } from '../../gen/kindred/v1/types.ts'
 import { getLinearizable } from '../linearizable/linearizable-reads.ts';
 import type { ClientOperation } from './operation.ts';
 import { type ConflictMode, getResponseOf, type ReadView } from './read-response.ts';
-import { achievedMessage, unknownChoice } from './request-options.ts';
+import { achievedMessage, choiceOf } from './request-options.ts';
 
 export const get: ClientOperation<'get'> = {
   name: 'get',
@@ -46,18 +46,14 @@ function responseOf(result: ReadResult, view: ReadView, tokens: ContextTokens): 
   return lastResponse;
 }
 
+const conflictModes = {
+  'return-all': WireConflictMode.CONFLICT_MODE_RETURN_ALL,
+  'pick-latest': WireConflictMode.CONFLICT_MODE_PICK_LATEST,
+  fail: WireConflictMode.CONFLICT_MODE_FAIL,
+};
+
 export function conflictModeOf(wire: WireConflictMode): ConflictMode {
-  switch (wire) {
-    case WireConflictMode.CONFLICT_MODE_UNSPECIFIED:
-    case WireConflictMode.CONFLICT_MODE_RETURN_ALL:
-      return 'return-all';
-    case WireConflictMode.CONFLICT_MODE_PICK_LATEST:
-      return 'pick-latest';
-    case WireConflictMode.CONFLICT_MODE_FAIL:
-      return 'fail';
-    default:
-      throw unknownChoice('options.on_conflict', 'conflict mode');
-  }
+  return choiceOf(conflictModes, wire, 'options.on_conflict', 'conflict mode') ?? 'return-all';
 }
 
 function readReportMessage(report: ReadReport): GetResponse['report'] {

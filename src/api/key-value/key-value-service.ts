@@ -8,7 +8,7 @@ import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { type Call, type Handlers, type Service, service } from '../../grpc-server/service.ts';
 import type { PassedOn } from '../../linearizable/key-operation.ts';
 import { scan, scanPermission } from '../scan/scan.ts';
-import type { ScanDependencies } from '../scan/scan-stream.ts';
+import type { ScanDependencies, ScanningNode } from '../scan/scan-stream.ts';
 import { batchGet, batchWrite, type MutationName } from './batch.ts';
 import { deletion } from './delete.ts';
 import { type ForwardedName, ForwardedOperations } from './forwarded-operation.ts';
@@ -55,7 +55,7 @@ export interface KeyValueService {
   /** Operations that other services of this node need. */
   readonly operations: Pick<ForwardedOperations, 'execute'>;
   /** What operations need from the node, for services that carry out operations of their own. */
-  readonly node: OperationDependencies;
+  readonly node: ScanningNode;
   /**
    * Carries out an operation that another node passed on: `kindred.v1.Operation` in, `kindred.v1.OperationResult` out. Failures are
    * in the result. Rejects only when the bytes are no operation. `placedBy`: the number of the map by which that node placed the key.
@@ -75,7 +75,7 @@ export function keyValueService(
 ): KeyValueService {
   const { env, admission } = dependencies;
   const { limits, pipelineOperationsMax } = options;
-  const node: OperationDependencies = { ...dependencies, limits };
+  const node = { ...dependencies, limits };
   const forwardedOperations = new ForwardedOperations(carried, node);
   const writes = Object.values(operations).filter(({ kind }) => kind === 'write');
   return {
@@ -94,7 +94,7 @@ export function keyValueService(
           });
           call.listen(pipeline);
         },
-        scan: (request, call) => scan(request, call, node, dependencies.scans),
+        scan: (request, call) => scan(request, call, node),
       },
       { ...eachOperation, scan: scanPermission },
       {

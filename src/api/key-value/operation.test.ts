@@ -95,8 +95,8 @@ test('the audit log names the group of a key', async () => {
 
 test('only a key with a group that is accepted makes the cluster store groups', async () => {
   let opened = 0;
-  const openGroups = async (): Promise<void> => void opened++;
-  const node = { ...port.keyValue.node, openGroups };
+  const groups = { open: async (): Promise<void> => void opened++ };
+  const node = { ...port.keyValue.node, groups };
   const group = Buffer.from('g');
   await execute(put, putOf({ key: key.key, group: Buffer.alloc(0) }), how, node);
   for (const rejected of [

@@ -118,6 +118,11 @@ export function fromClient(call: Call, fieldPrefix: string): Circumstances {
   return { caller, deadlineMs, isRetry, fieldPrefix, call };
 }
 
+/** The circumstances of a request that this node makes for a client whose permission it has already checked. */
+export function fromThisNode(deadlineMs: number): Circumstances {
+  return { caller: client, deadlineMs, isRetry: false, fieldPrefix: '' };
+}
+
 /** What the operations need of the node. */
 export interface OperationDependencies {
   readonly env: Env;
@@ -132,12 +137,12 @@ export interface OperationDependencies {
   readonly layoutVersion: () => number;
   /** Members and fields in total that a value which merges by itself may have. */
   readonly membersMax: number;
-  /** Rejects with OperationError until every member of the cluster can store values that merge by themselves. */
-  readonly openDataTypes: (deadlineMs: number) => Promise<void>;
-  /** Rejects with OperationError until every member of the cluster can store keys with a group. Default: they can. */
-  readonly openGroups?: (deadlineMs: number) => Promise<void>;
-  /** Whether a bucket holds as much as its quota allows. Default: no. */
-  readonly isFull?: (bucket: string) => boolean;
+  /** `open` rejects with OperationError until every member of the cluster can store CRDTs. */
+  readonly dataTypes: { open(deadlineMs: number): Promise<void> };
+  /** `open` rejects with OperationError until every member of the cluster can store keys with a group. */
+  readonly groups: { open(deadlineMs: number): Promise<void> };
+  /** `isFull` returns whether a bucket has reached its storage quota. */
+  readonly storedBytes: { isFull(bucket: string): boolean };
   readonly metrics: Pick<
     Metrics,
     'requestEnded' | 'siblingsPerRead' | 'valueBytes' | 'replayedWrites' | 'writeOutcomeUnknown'
@@ -213,7 +218,7 @@ export class OperationRun<Name extends OperationName> {
    */
   async openGroups(): Promise<void> {
     this.key(this.#request.key);
-    await this.node.openGroups?.(this.how.deadlineMs);
+    await this.node.groups.open(this.how.deadlineMs);
   }
 
   get #bucketName(): string {
@@ -283,7 +288,7 @@ export class OperationRun<Name extends OperationName> {
       durability,
       handoff: handoffOf(options?.handoff ?? 0, bucket),
       deadlineMs,
-      encodeForwarded: () => this.#encoded(),
+      encodeForwarded: () => encodeOperation(this.#operation.name, this.#request),
       passedOnUnder: caller.kind === 'client' ? undefined : caller.placedBy,
     };
   }
@@ -300,7 +305,7 @@ export class OperationRun<Name extends OperationName> {
       recordKey,
       request,
       deadlineMs,
-      encodeForwarded: () => this.#encoded(this.#marked()),
+      encodeForwarded: () => this.encodeWithRetryFlag(),
       passedOn: caller.kind === 'client' ? undefined : caller.leads,
     };
   }
@@ -312,28 +317,20 @@ export class OperationRun<Name extends OperationName> {
     throw new OperationError({ kind: 'expired', outcome });
   }
 
-  /** The request in the form that is sent to another node. */
-  #encoded(value = this.#request): Uint8Array {
-    const op = { $case: this.#operation.name, value } as Operation['op'];
-    return encodeMessage(Operation, { id: 0, op, timeout: undefined });
-  }
-
-  /** Otherwise the other node would not know that a gRPC library has repeated the call. */
-  #marked(): RequestOf<Name> {
+  /** Encodes the request for another node, which otherwise wouldn't know that a gRPC library has retried the call. */
+  encodeWithRetryFlag(): Uint8Array {
+    const { name, kind } = this.#operation;
     const { options } = this.#request as { readonly options?: WriteOptions | undefined };
-    if (!this.how.isRetry || this.#operation.kind === 'read' || options === undefined) return this.#request;
-    return { ...this.#request, options: { ...options, retry: true } };
+    const isFlagged = this.how.isRetry && kind === 'write' && options !== undefined;
+    return encodeOperation(
+      name,
+      isFlagged ? { ...this.#request, options: { ...options, retry: true } } : this.#request,
+    );
   }
 
   /** The answer of the node that the request was passed on to. Throws StatusError when the request failed there. */
   forwarded({ result }: Extract<WriteResult, { readonly kind: 'forwarded' }>): ResponseOf<Name> {
-    const { status, result: response } = OperationResult.decode(result);
-    if (status !== undefined && status.code !== 0) throw new StatusError(status);
-    const { name } = this.#operation;
-    if (response?.$case !== name) {
-      throw new Error(`a forwarded ${name} was answered with ${response?.$case ?? 'nothing'}`);
-    }
-    return response.value as ResponseOf<Name>;
+    return decodeResult(this.#operation.name, result);
   }
 
   /** Counts an answer. */
@@ -394,6 +391,21 @@ export class OperationRun<Name extends OperationName> {
     const where = hasGroup ? { bucket, group: text(group, groupLengthMax) } : { bucket };
     this.node.audit?.tell({ event: 'write', method, identity, ...where, key, code });
   }
+}
+
+/** Encodes a request as `kindred.v1.Operation`, for forwarding to another node. */
+export function encodeOperation<Name extends OperationName>(name: Name, value: RequestOf<Name>): Uint8Array {
+  const op = { $case: name, value } as Operation['op'];
+  return encodeMessage(Operation, { id: 0, op, timeout: undefined });
+}
+
+/** Decodes the `kindred.v1.OperationResult` of a forwarded request. Throws StatusError if the request failed. */
+export function decodeResult<Name extends OperationName>(name: Name, bytes: Uint8Array): ResponseOf<Name> {
+  const { status, result } = OperationResult.decode(bytes);
+  if (status !== undefined && status.code !== 0) throw new StatusError(status);
+  if (result?.$case !== name)
+    throw new Error(`a forwarded ${name} was answered with ${result?.$case ?? 'nothing'}`);
+  return result.value as ResponseOf<Name>;
 }
 
 /** Puts the path of the batch item before the field that the error names. */

@@ -59,18 +59,16 @@ export function achievedMessage(strength: Strength): WireLevel {
   return strength.kind === 'level' ? levelMessage(strength.level) : WireLevel.CONSISTENCY_LEVEL_UNSPECIFIED;
 }
 
-const levelTexts: Readonly<Record<ConsistencyLevel, string>> = {
-  any: 'ANY',
-  one: 'ONE',
-  two: 'TWO',
-  three: 'THREE',
-  quorum: 'QUORUM',
-  all: 'ALL',
-  'local-one': 'LOCAL_ONE',
-  'local-quorum': 'LOCAL_QUORUM',
-  'each-quorum': 'EACH_QUORUM',
-  linearizable: 'LINEARIZABLE',
-};
+/** Computes a value for each level once, so that requests don't allocate it. */
+function byLevel<Value>(valueFor: (level: ConsistencyLevel) => Value): Record<ConsistencyLevel, Value> {
+  return Object.fromEntries(levels.flatMap((level) => (level ? [[level, valueFor(level)]] : []))) as Record<
+    ConsistencyLevel,
+    Value
+  >;
+}
+
+const levelTexts = byLevel((level) => level.toUpperCase().replace('-', '_'));
+const strengthOfLevel = byLevel((level): Strength => ({ kind: 'level', level }));
 
 /** `QUORUM`, or `2` for an explicit number. Used as the `level` label of metrics and logs. */
 export function strengthText(strength: Strength): string {
@@ -81,19 +79,6 @@ type WireStrength =
   | { readonly $case: 'consistency'; readonly value: WireLevel }
   | { readonly $case: 'replicas'; readonly value: number }
   | undefined;
-
-const strengthOfLevel: Readonly<Record<ConsistencyLevel, Strength>> = {
-  any: { kind: 'level', level: 'any' },
-  one: { kind: 'level', level: 'one' },
-  two: { kind: 'level', level: 'two' },
-  three: { kind: 'level', level: 'three' },
-  quorum: { kind: 'level', level: 'quorum' },
-  all: { kind: 'level', level: 'all' },
-  'local-one': { kind: 'level', level: 'local-one' },
-  'local-quorum': { kind: 'level', level: 'local-quorum' },
-  'each-quorum': { kind: 'level', level: 'each-quorum' },
-  linearizable: { kind: 'level', level: 'linearizable' },
-};
 
 /** How many replicas must answer. Refused when the bucket has too few. */
 export function strengthOf(wire: WireStrength, bucket: Bucket, operation: 'read' | 'write'): Strength {
@@ -150,47 +135,23 @@ function responsesOf(strength: Strength, bucket: Bucket, field: string): number 
 
 // ---- how a write is stored -----------------------------------------------------------------
 
+export const durabilities: Readonly<Record<Durability, WireDurability>> = {
+  buffered: WireDurability.DURABILITY_BUFFERED,
+  'sync-one': WireDurability.DURABILITY_SYNC_ONE,
+  'sync-quorum': WireDurability.DURABILITY_SYNC_QUORUM,
+};
+
 export function durabilityOf(wire: WireDurability, bucket: Bucket): Durability {
-  switch (wire) {
-    case WireDurability.DURABILITY_UNSPECIFIED:
-      return bucket.durability;
-    case WireDurability.DURABILITY_BUFFERED:
-      return 'buffered';
-    case WireDurability.DURABILITY_SYNC_ONE:
-      return 'sync-one';
-    case WireDurability.DURABILITY_SYNC_QUORUM:
-      return 'sync-quorum';
-    default:
-      throw unknownChoice('options.durability', 'durability');
-  }
+  return choiceOf(durabilities, wire, 'options.durability', 'durability') ?? bucket.durability;
 }
 
-export function durabilityMessage(durability: Durability): WireDurability {
-  switch (durability) {
-    case 'buffered':
-      return WireDurability.DURABILITY_BUFFERED;
-    case 'sync-one':
-      return WireDurability.DURABILITY_SYNC_ONE;
-    case 'sync-quorum':
-      return WireDurability.DURABILITY_SYNC_QUORUM;
-  }
-}
+export const handoffs: Readonly<Record<Handoff, WireHandoff>> = {
+  strict: WireHandoff.HANDOFF_STRICT,
+  sloppy: WireHandoff.HANDOFF_SLOPPY,
+};
 
 export function handoffOf(wire: WireHandoff, bucket: Bucket): Handoff {
-  switch (wire) {
-    case WireHandoff.HANDOFF_UNSPECIFIED:
-      return bucket.handoff;
-    case WireHandoff.HANDOFF_STRICT:
-      return 'strict';
-    case WireHandoff.HANDOFF_SLOPPY:
-      return 'sloppy';
-    default:
-      throw unknownChoice('options.handoff', 'hand-off');
-  }
-}
-
-export function handoffMessage(handoff: Handoff): WireHandoff {
-  return handoff === 'sloppy' ? WireHandoff.HANDOFF_SLOPPY : WireHandoff.HANDOFF_STRICT;
+  return choiceOf(handoffs, wire, 'options.handoff', 'hand-off') ?? bucket.handoff;
 }
 
 // ---- what a write supersedes ---------------------------------------------------------------
@@ -211,35 +172,16 @@ export function causalityOf(
     const context: CausalContext | undefined = tokens.decode(wire.value, recordKey, 'context');
     if (context !== undefined) return { kind: 'context', context, exact: false };
   }
-  const mode = wire?.$case === 'blind' ? blindWriteOf(wire.value, bucket) : bucket.blindWrite;
-  return { kind: 'blind', mode };
+  const mode =
+    wire?.$case === 'blind' ? choiceOf(blindWrites, wire.value, 'blind', 'blind write') : undefined;
+  return { kind: 'blind', mode: mode ?? bucket.blindWrite };
 }
 
-function blindWriteOf(wire: WireBlindWrite, bucket: Bucket): BlindWrite {
-  switch (wire) {
-    case WireBlindWrite.BLIND_WRITE_UNSPECIFIED:
-      return bucket.blindWrite;
-    case WireBlindWrite.BLIND_WRITE_OVERWRITE:
-      return 'overwrite';
-    case WireBlindWrite.BLIND_WRITE_ADD_SIBLING:
-      return 'add-sibling';
-    case WireBlindWrite.BLIND_WRITE_REJECT:
-      return 'reject';
-    default:
-      throw unknownChoice('blind', 'blind write');
-  }
-}
-
-export function blindWriteMessage(mode: BlindWrite): WireBlindWrite {
-  switch (mode) {
-    case 'overwrite':
-      return WireBlindWrite.BLIND_WRITE_OVERWRITE;
-    case 'add-sibling':
-      return WireBlindWrite.BLIND_WRITE_ADD_SIBLING;
-    case 'reject':
-      return WireBlindWrite.BLIND_WRITE_REJECT;
-  }
-}
+export const blindWrites: Readonly<Record<BlindWrite, WireBlindWrite>> = {
+  overwrite: WireBlindWrite.BLIND_WRITE_OVERWRITE,
+  'add-sibling': WireBlindWrite.BLIND_WRITE_ADD_SIBLING,
+  reject: WireBlindWrite.BLIND_WRITE_REJECT,
+};
 
 // ---- when a value expires ------------------------------------------------------------------
 
@@ -297,7 +239,19 @@ export function requestIdOf(id: Uint8Array | undefined, field: string): Uint8Arr
   return new Uint8Array(id);
 }
 
+/** Looks up the name of an enum value. Returns `undefined` for UNSPECIFIED. */
+export function choiceOf<Name extends string>(
+  choices: Readonly<Record<Name, number>>,
+  wire: number,
+  field: string,
+  what: string,
+): Name | undefined {
+  if (wire === 0) return undefined;
+  for (const name in choices) if (choices[name] === wire) return name;
+  throw unknownChoice(field, what);
+}
+
 /** A value of an enum that is not in this server's proto files. */
-export function unknownChoice(field: string, what: string): OperationError {
+function unknownChoice(field: string, what: string): OperationError {
   return invalid(field, `is no ${what} that this server knows: see the proto file`);
 }

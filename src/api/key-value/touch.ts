@@ -19,7 +19,7 @@ import { quorumOf, responsesNeeded, type Strength } from '../../core/coordinator
 import { invalid, OperationError } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { TouchResponse } from '../../gen/kindred/v1/kv.ts';
-import { touchLinearizable } from '../linearizable/linearizable-touch.ts';
+import { touchLinearizable } from '../linearizable/linearizable-writes.ts';
 import type { ClientOperation, OperationDependencies } from './operation.ts';
 import { readStateOf } from './read-response.ts';
 import { expiryOf, requestIdOf } from './request-options.ts';

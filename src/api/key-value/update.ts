@@ -2,7 +2,7 @@
 
 import type { UpdateIntent } from '../../core/causality/coordinated-update.ts';
 import { crc32 } from '../../env/crc32.ts';
-import { type Change, Operation, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
+import { type Change, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { updateLinearizable } from '../linearizable/linearizable-update.ts';
 import { responseValue } from './merged-value.ts';
@@ -43,14 +43,10 @@ export const update: ClientOperation<'update'> = {
       isRetry: isRetry && requestId !== undefined,
     };
     const write = run.write(key, intent, options);
-    await node.openDataTypes(run.how.deadlineMs);
+    await node.dataTypes.open(run.how.deadlineMs);
     const result = await node.coordination.write({
       ...write,
-      // Otherwise the other node would not know that a gRPC library has repeated the call.
-      encodeForwarded: () =>
-        isRetry && options !== undefined
-          ? encodedForwarded({ ...request, options: { ...options, retry: true } })
-          : write.encodeForwarded(),
+      encodeForwarded: () => run.encodeWithRetryFlag(),
     });
     if (result.kind === 'forwarded') {
       const response = run.forwarded(result);
@@ -84,10 +80,6 @@ function withSortedMetadata({ path, change }: Change): Change {
   const entries = Object.entries(change.value.metadata).sort(([a], [b]) => (a < b ? -1 : 1));
   const value = { ...change.value, metadata: Object.fromEntries(entries) };
   return { path, change: { $case: 'assign', value } };
-}
-
-function encodedForwarded(value: UpdateRequest): Uint8Array {
-  return encodeMessage(Operation, { id: 0, op: { $case: 'update', value }, timeout: undefined });
 }
 
 const noBytes = new Uint8Array(0);

@@ -4,33 +4,34 @@ import { emptyContext } from '../../core/causality/record.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { findRequest } from '../../core/linearizable/applied-requests.ts';
-import { revisionUnder } from '../../core/linearizable/key-request.ts';
+import { readRequest, revisionUnder } from '../../core/linearizable/key-request.ts';
 import {
   contextOfRevision,
   dotOfRevision,
   type LinearizableRecord,
 } from '../../core/linearizable/linearizable-record.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
+import { sleep } from '../../env/async.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import {
   type GetResponse,
   type GetWriteOutcomeResponse,
   GetWriteOutcomeResponse_Outcome,
-  Operation,
-  OperationResult,
 } from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, type ReadOptions } from '../../gen/kindred/v1/types.ts';
-import { encodeMessage } from '../../grpc-server/encode-message.ts';
-import { StatusError } from '../../grpc-server/status.ts';
 import type { KeyReport } from '../../linearizable/key-operation.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
-import type { OperationDependencies, OperationRun } from '../key-value/operation.ts';
+import {
+  decodeResult,
+  encodeOperation,
+  type OperationDependencies,
+  type OperationRun,
+} from '../key-value/operation.ts';
 import { getResponseOf } from '../key-value/read-response.ts';
 import { checkReadOptions } from './linearizable-options.ts';
 
 /** The pause before looking again for the outcome of a write while others write the key. */
 const pauseMs = 5;
-const reading = { condition: undefined, change: undefined, mark: undefined, isRetry: false };
 
 export async function getLinearizable(
   key: NamedKey,
@@ -39,7 +40,7 @@ export async function getLinearizable(
 ): Promise<GetResponse> {
   const { node } = run;
   checkReadOptions(options, key.recordKey, node.tokens);
-  const result = await node.keyOperations.execute(run.keyOperation(key, reading));
+  const result = await node.keyOperations.execute(run.keyOperation(key, readRequest));
   if (result.kind === 'forwarded') return run.forwarded(result);
   if (result.kind === 'written') throw new Error('assertion failed: a read writes nothing');
   return stateResponse(result.state, result.report, options?.omitData ?? false, key, node);
@@ -76,15 +77,11 @@ export async function outcomeOfLinearizable(
   const { tokens, keyOperations, env } = run.node;
   const { recordKey } = key;
   checkReadOptions(options, recordKey, tokens);
-  const get = {
-    key: splitRecordKey(recordKey),
-    options: undefined,
-  };
-  const op = { $case: 'get', value: get } as const;
+  const get = { key: splitRecordKey(recordKey), options: undefined };
   const operation = {
-    ...run.keyOperation(key, reading),
+    ...run.keyOperation(key, readRequest),
     // When the leader has read the key, its owners agree, and this node can read it, too.
-    encodeForwarded: () => encodeMessage(Operation, { id: 0, op, timeout: undefined }),
+    encodeForwarded: () => encodeOperation('get', get),
   };
   /** The answer of the leader. It does not say which requests were applied, so a record that is at least as new must. */
   let led: GetResponse | undefined;
@@ -110,16 +107,8 @@ export async function outcomeOfLinearizable(
       led = undefined;
       // A touch keeps the revision, so no answer of the leader shows it. But the owners can be made to agree on it.
       isRepaired = true;
-    } else if (result.kind === 'forwarded') led = responseOfLeader(result.result);
-    await new Promise<void>((resolve) => env.timers.after(pauseMs, resolve));
+    } else if (result.kind === 'forwarded') led = decodeResult('get', result.result);
+    await sleep(env.timers, pauseMs);
   }
   throw new OperationError({ kind: 'expired', outcome: 'not-a-write' });
-}
-
-/** Throws StatusError when the read failed there. */
-function responseOfLeader(bytes: Uint8Array): GetResponse {
-  const { status, result } = OperationResult.decode(bytes);
-  if (status !== undefined && status.code !== 0) throw new StatusError(status);
-  if (result?.$case !== 'get') throw new Error(`a get was answered with ${result?.$case ?? 'nothing'}`);
-  return result.value;
 }

@@ -62,7 +62,7 @@ export async function updateLinearizable(
       rejected = 'too-many-bytes';
       return undefined;
     }
-    if (grows && node.isFull?.(key.bucket.name) === true) {
+    if (grows && node.storedBytes.isFull(key.bucket.name)) {
       rejected = 'bucket-full';
       return undefined;
     }
@@ -116,7 +116,11 @@ export async function updateLinearizable(
     case 'type-mismatch':
       throw typeMismatch(state);
     case 'too-many-members':
-      throw tooManyMembers();
+      throw invalid(
+        'record',
+        'the value would have more members and fields than data_types.members_max allows: use several keys',
+        'too-large',
+      );
     case 'too-many-bytes':
       throw invalid(
         'record',
@@ -136,12 +140,4 @@ function isNewWriter(change: ContentChange): boolean {
 
 function isCountedTotal(change: ContentChange): boolean {
   return change.type === 'runningTotal' && change.writer !== 0;
-}
-
-function tooManyMembers(): OperationError {
-  return invalid(
-    'record',
-    'the value would have more members and fields than data_types.members_max allows: use several keys',
-    'too-large',
-  );
 }

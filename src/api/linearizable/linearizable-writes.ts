@@ -1,4 +1,4 @@
-/** Put and Delete in linearizable buckets. */
+/** Put, Delete and Touch in linearizable buckets. */
 
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { decodeContent, encodeContent } from '../../core/linearizable/key-content.ts';
@@ -9,7 +9,14 @@ import {
   type LinearizableRecord,
 } from '../../core/linearizable/linearizable-record.ts';
 import { shownRecord } from '../../core/linearizable/shown-record.ts';
-import type { DeleteRequest, DeleteResponse, PutRequest, PutResponse } from '../../gen/kindred/v1/kv.ts';
+import type {
+  DeleteRequest,
+  DeleteResponse,
+  PutRequest,
+  PutResponse,
+  TouchRequest,
+  TouchResponse,
+} from '../../gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, type Value, type WriteReport } from '../../gen/kindred/v1/types.ts';
 import type { KeyReport, KeyResult } from '../../linearizable/key-operation.ts';
 import type { NamedKey } from '../key-value/named-key.ts';
@@ -38,7 +45,7 @@ export async function putLinearizable(
   let isRejected = false;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     isMerged = state.value !== undefined && decodeContent(state.value).kind === 'merged';
-    isRejected = content.length > (state.value?.length ?? 0) && node.isFull?.(key.bucket.name) === true;
+    isRejected = content.length > (state.value?.length ?? 0) && node.storedBytes.isFull(key.bucket.name);
     if (isMerged || isRejected) return undefined;
     return { value: content, expiresAt: expiresAt(request.expiry, key.bucket, state, nowMicros) };
   };
@@ -67,6 +74,47 @@ export async function deleteLinearizable(
   const result = await node.keyOperations.execute(run.keyOperation(key, { ...choices, change }));
   if (result.kind === 'forwarded') return run.forwarded(result);
   return writeResponse(result, choices, request.returnCurrent === true, key, run);
+}
+
+/** A touch keeps the revision and never shortens a lifetime, because a late touch must not end a lock early. */
+export async function touchLinearizable(
+  { context, expiry, options }: TouchRequest,
+  key: NamedKey,
+  run: OperationRun<'touch'>,
+): Promise<TouchResponse> {
+  const { node, how } = run;
+  const { tokens, metrics } = node;
+  const causality = { $case: 'context', value: context } as const;
+  const asked = { tokens, isRetry: how.isRetry, body: bodySum('touch') };
+  const choices = writeChoices({ causality, options }, key, asked);
+  // Without a context, the bucket's own rule for blind writes would refuse to touch an existing value.
+  const condition = choices.from === 'context' ? choices.condition : undefined;
+  const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
+    const { value } = state;
+    if (value === undefined) return undefined;
+    const asked = expiresAt(expiry, key.bucket, state, nowMicros);
+    return { value, expiresAt: later(state.expiresAt, asked), keepsRevision: true };
+  };
+  const result = await node.keyOperations.execute(run.keyOperation(key, { ...choices, condition, change }));
+  if (result.kind === 'forwarded') return run.forwarded(result);
+  if (result.kind === 'unchanged') {
+    const { state } = result;
+    if (state.value !== undefined) throw rejection('conflict', state);
+    const seen = tokens.encode(contextOfRevision(state.revision), key.recordKey);
+    return { applied: false, context: seen, report: undefined };
+  }
+  const { revision, isReplayed, report } = result;
+  if (isReplayed) metrics.replayedWrites.add();
+  return {
+    applied: true,
+    context: tokens.encode(contextOfRevision(revision), key.recordKey),
+    report: reportMessage(report, isReplayed),
+  };
+}
+
+/** `undefined`: never. */
+function later(one: number | undefined, other: number | undefined): number | undefined {
+  return one === undefined || other === undefined ? undefined : Math.max(one, other);
 }
 
 /** Whether the answer may tell what the key holds. */

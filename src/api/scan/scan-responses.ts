@@ -14,7 +14,7 @@ import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts'
 import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import type { FoundKey } from '../../scan/partition-scan.ts';
 import { conflictModeOf, get } from '../key-value/get.ts';
-import { execute, type OperationDependencies } from '../key-value/operation.ts';
+import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
 import { getResponseOf } from '../key-value/read-response.ts';
 
 /** For one key whose replicas differ. */
@@ -70,9 +70,6 @@ export class ScanResponses {
   async #get(recordKey: Uint8Array): Promise<GetResponse> {
     const request = { key: splitRecordKey(recordKey), options: ReadOptions.create(this.#options) };
     const deadlineMs = this.#node.env.clock.monotonicMs() + readMs;
-    // The permission of the client was checked when the scan began.
-    const caller = { kind: 'client', rights: undefined } as const;
-    const how = { caller, deadlineMs, isRetry: false, fieldPrefix: '' };
-    return { ...(await execute(get, request, how, this.#node)), report: undefined };
+    return { ...(await execute(get, request, fromThisNode(deadlineMs), this.#node)), report: undefined };
   }
 }

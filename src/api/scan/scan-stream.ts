@@ -6,13 +6,16 @@
 import type { Strength } from '../../core/coordinator/consistency-level.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import { partitionId } from '../../core/identity.ts';
-import { endOfGroup } from '../../core/scan/first-of-groups.ts';
-import { endOfRange, fractionDone } from '../../core/scan/key-range.ts';
+import { endOfGroup, endOfRange, fractionDone } from '../../core/scan/key-range.ts';
 import type { ScanPosition, ScanTokens } from '../../core/scan/resume-token.ts';
 import type { Env } from '../../env/env.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
+import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
+import { codeText } from '../../grpc-server/status-code.ts';
 import type { FoundKey } from '../../scan/partition-scan.ts';
 import { type ScanBucket, scanStart } from '../../scan/range-scan.ts';
+import type { OperationDependencies } from '../key-value/operation.ts';
+import { strengthText } from '../key-value/request-options.ts';
 import type { NamedRange } from './named-range.ts';
 
 export interface ScanDependencies {
@@ -20,6 +23,10 @@ export interface ScanDependencies {
   readonly resumeTokens: ScanTokens;
   /** The number of partitions in the cluster. */
   readonly partitions: number;
+}
+
+export interface ScanningNode extends OperationDependencies {
+  readonly scans: ScanDependencies;
 }
 
 /** What the stream sends for a key. */
@@ -68,7 +75,38 @@ const progressMs = 1_000;
 /** About what a row takes besides its key and value. */
 const rowBytes = 200;
 
-export class FoundStream<Read, Row, Response> {
+/**
+ * Serves one Scan or Export call and counts it in the metrics. `optionsOf` validates the request. Returns whether the client
+ * stayed until the end. Rejects with StatusError.
+ */
+export async function serveScan<Read, Row, Response>(
+  method: 'Scan' | 'Export',
+  bucket: string,
+  call: StreamingCall<Response>,
+  { env, buckets, metrics, layoutVersion, reportIncident, scans }: ScanningNode,
+  optionsOf: () => FoundStreamOptions<Read, Row, Response>,
+): Promise<boolean> {
+  const startedMs = env.clock.monotonicMs();
+  let level = '';
+  const ended = (code: string, reason: string): void => {
+    const seconds = (env.clock.monotonicMs() - startedMs) / 1000;
+    metrics.requestEnded(method, buckets.has(bucket) ? bucket : '', level, code, reason, seconds);
+  };
+  try {
+    const options = optionsOf();
+    if (method === 'Scan') level = strengthText(options.strength);
+    const isWhole = await new FoundStream(call, env, scans, options).run();
+    ended(isWhole ? 'OK' : 'CANCELLED', '');
+    return isWhole;
+  } catch (error) {
+    const attempt = { kind: 'read', hasRequestId: false, isRetry: false, encodeContext: undefined } as const;
+    const item = itemStatusOfError(error, { ...attempt, layoutVersion: layoutVersion() }, reportIncident);
+    ended(codeText(item.code), reasonText(item.detail?.reason ?? 0));
+    throw new StatusError(item);
+  }
+}
+
+class FoundStream<Read, Row, Response> {
   readonly #call: StreamingCall<Response>;
   readonly #env: Env;
   readonly #scans: ScanDependencies;

@@ -4,8 +4,7 @@ import { type Permission, rangeTarget } from '../../core/access/permission.ts';
 import type { Strength } from '../../core/coordinator/consistency-level.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
 import { type RecordName, splitRecordKey } from '../../core/layout/record-key.ts';
-import { groupsOf } from '../../core/scan/first-of-groups.ts';
-import { isOfGroup } from '../../core/scan/key-range.ts';
+import { groupsOf, isOfGroup } from '../../core/scan/key-range.ts';
 import {
   ScanRequest_Content as Content,
   GetResponse,
@@ -17,16 +16,14 @@ import {
 import { ConflictMode, ReadOptions } from '../../gen/kindred/v1/types.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
-import { itemStatusOfError, reasonText, StatusError } from '../../grpc-server/status.ts';
-import { codeText } from '../../grpc-server/status-code.ts';
 import type { FoundKey } from '../../scan/partition-scan.ts';
 import { conflictModeOf } from '../key-value/get.ts';
 import type { OperationDependencies } from '../key-value/operation.ts';
-import { strengthOf, strengthText, unknownChoice } from '../key-value/request-options.ts';
+import { choiceOf, strengthOf } from '../key-value/request-options.ts';
 import { checkReadOptions } from '../linearizable/linearizable-options.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
 import { ScanResponses } from './scan-responses.ts';
-import { type FoundRow, FoundStream, type FoundStreamOptions, type ScanDependencies } from './scan-stream.ts';
+import { type FoundRow, type FoundStreamOptions, type ScanningNode, serveScan } from './scan-stream.ts';
 
 /** A client that may read keys with some prefix may also list them. */
 export const scanPermission: Permission<ScanRequest> = {
@@ -34,38 +31,21 @@ export const scanPermission: Permission<ScanRequest> = {
   on: ({ range }) => rangeTarget(range),
 };
 
+const contents = {
+  keys: Content.CONTENT_KEYS,
+  versions: Content.CONTENT_VERSIONS,
+  count: Content.CONTENT_COUNT,
+  groups: Content.CONTENT_GROUPS,
+};
+
 const noBytes = new Uint8Array(0);
 
 export async function scan(
   request: ScanRequest,
   call: StreamingCall<ScanResponse>,
-  node: OperationDependencies,
-  scans: ScanDependencies,
+  node: ScanningNode,
 ): Promise<void> {
-  const startedMs = node.env.clock.monotonicMs();
-  let level = '';
-  const ended = (code: string, reason: string): void => {
-    const seconds = (node.env.clock.monotonicMs() - startedMs) / 1000;
-    const bucket = request.range?.bucket || 'default';
-    node.metrics.requestEnded('Scan', node.buckets.has(bucket) ? bucket : '', level, code, reason, seconds);
-  };
-  try {
-    const wanted = scanOf(request, node);
-    level = strengthText(wanted.strength);
-    const isWhole = await new FoundStream(call, node.env, scans, wanted).run();
-    ended(isWhole ? 'OK' : 'CANCELLED', '');
-  } catch (error) {
-    const attempt = {
-      kind: 'read',
-      hasRequestId: false,
-      isRetry: false,
-      layoutVersion: node.layoutVersion(),
-      encodeContext: undefined,
-    } as const;
-    const item = itemStatusOfError(error, attempt, node.reportIncident);
-    ended(codeText(item.code), reasonText(item.detail?.reason ?? 0));
-    throw new StatusError(item);
-  }
+  await serveScan('Scan', request.range?.bucket || 'default', call, node, () => scanOf(request, node));
 }
 
 const linearizable: Strength = { kind: 'level', level: 'linearizable' };
@@ -76,7 +56,7 @@ function scanOf(
   node: OperationDependencies,
 ): FoundStreamOptions<GetResponse, ScanRow, ScanResponse> {
   const { options, resumeToken, limit } = request;
-  const content = contentOf(request.content);
+  const content = choiceOf(contents, request.content, 'content', 'content') ?? 'keys';
   const keys = namedRange(request.range, node.buckets, node.limits);
   const named = content === 'groups' ? groupsOnly(request, keys) : directed(keys, request.reverse);
   const { bucket } = named;
@@ -148,22 +128,6 @@ function rowWithVersions(
   if (result.state === GetResponse_State.STATE_ABSENT) return undefined;
   const record = found.kind === 'held' ? found.record : encodeMessage(GetResponse, result);
   return { row: { key, result }, bytes: keyBytes + (record?.length ?? 0) };
-}
-
-function contentOf(content: Content): 'keys' | 'versions' | 'count' | 'groups' {
-  switch (content) {
-    case Content.CONTENT_UNSPECIFIED:
-    case Content.CONTENT_KEYS:
-      return 'keys';
-    case Content.CONTENT_VERSIONS:
-      return 'versions';
-    case Content.CONTENT_COUNT:
-      return 'count';
-    case Content.CONTENT_GROUPS:
-      return 'groups';
-    default:
-      throw unknownChoice('content', 'content');
-  }
 }
 
 function checkOptions(options: ReadOptions | undefined): void {

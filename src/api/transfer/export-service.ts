@@ -1,18 +1,39 @@
 /** ExportService: takes records out of the cluster, and brings them in. */
 
-import { ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
-import { type Service, service } from '../../grpc-server/service.ts';
-import { type ExportDependencies, exportPermission, exportRecords } from './export-records.ts';
-import { type ImportDependencies, type ImportOptions, ImportRecords } from './import-records.ts';
+import { type Permission, rangeTarget } from '../../core/access/permission.ts';
+import { decodeRecord } from '../../core/causality/record-codec.ts';
+import type { Strength } from '../../core/coordinator/consistency-level.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
+import { splitRecordKey } from '../../core/layout/record-key.ts';
+import { decodeLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
+import { shownRecord } from '../../core/linearizable/shown-record.ts';
+import { crc32 } from '../../env/crc32.ts';
+import {
+  ExportedRecord,
+  ExportRequest,
+  type ExportResponse,
+  ExportServiceDefinition,
+} from '../../gen/kindred/v1/export.ts';
+import type { DeadlineOptions } from '../../grpc-server/deadline.ts';
+import { encodeMessage } from '../../grpc-server/encode-message.ts';
+import { type Service, type StreamingCall, service } from '../../grpc-server/service.ts';
+import { get } from '../key-value/get.ts';
+import { mergedVersion } from '../key-value/merged-value.ts';
+import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
+import { versionMessage } from '../key-value/read-response.ts';
+import { namedRange } from '../scan/named-range.ts';
+import { type FoundStreamOptions, type ScanningNode, serveScan } from '../scan/scan-stream.ts';
+import { exportedRecord, exportedValue } from './exported-record.ts';
+import { type ImportDependencies, ImportRecords } from './import-records.ts';
 
 export function exportService(
-  dependencies: ExportDependencies & ImportDependencies,
-  options: ImportOptions,
+  dependencies: ScanningNode & ImportDependencies,
+  options: DeadlineOptions,
 ): Service {
   return service(
     ExportServiceDefinition,
     {
-      export: (request, call) => exportRecords(request, call, dependencies, options.limits),
+      export: (request, call) => exportRecords(request, call, dependencies),
       import(call) {
         call.listen(new ImportRecords(dependencies, call, options));
       },
@@ -21,4 +42,97 @@ export function exportService(
     { export: exportPermission, import: 'each-operation' },
     { watches: ['Export'], writes: ['Import'] },
   );
+}
+
+/** Also `inspect`, because it shows what replicas store besides values. */
+const exportPermission: Permission<ExportRequest> = {
+  verb: 'read',
+  also: 'inspect',
+  on: ({ range }) => rangeTarget(range),
+};
+
+/** For one key whose replicas differ. */
+const readMs = 10_000;
+const quorum: Strength = { kind: 'level', level: 'quorum' };
+const linearizable: Strength = { kind: 'level', level: 'linearizable' };
+
+export async function exportRecords(
+  request: ExportRequest,
+  call: StreamingCall<ExportResponse>,
+  node: ScanningNode,
+): Promise<void> {
+  const bucket = request.range?.bucket || 'default';
+  let isWhole = false;
+  try {
+    isWhole = await serveScan('Export', bucket, call, node, () => exportOf(request, node));
+  } finally {
+    // An export is audited, because it gives the caller a whole bucket.
+    const identity = call.rights?.describe().identity ?? '';
+    const outcome = isWhole ? 'done' : 'failed';
+    node.audit?.tell({ event: 'administration', method: 'Export', identity, request: { bucket }, outcome });
+  }
+}
+
+/** Throws OperationError. */
+function exportOf(
+  { range, resumeToken }: ExportRequest,
+  node: OperationDependencies,
+): FoundStreamOptions<ExportedRecord, ExportedRecord, ExportResponse> {
+  const named = namedRange(range, node.buckets, node.limits);
+  const { bucket } = named;
+  const isLinearizable = bucket.conflictPolicy === 'linearizable';
+  const target = ExportRequest.create({ range: { ...range, bucket: bucket.name } });
+  return {
+    named,
+    strength: isLinearizable ? linearizable : quorum,
+    resumeToken,
+    // A token of a scan with the same keys is not valid here.
+    target: Buffer.concat([Buffer.from('export '), ExportRequest.encode(target).finish()]),
+    records: true,
+    withDeleted: !isLinearizable,
+    read: (recordKey) => readRecord(bucket, recordKey, node),
+    rowOf: (found) => {
+      if (found.kind === 'read')
+        return { row: found.read, bytes: encodeMessage(ExportedRecord, found.read).length };
+      const record = found.record as Uint8Array;
+      const row = heldRecord(bucket, found.recordKey, record);
+      return row && { row, bytes: record.length };
+    },
+    messageOf: ({ rows: records, progress, ...message }) => ({
+      ...message,
+      records,
+      progress: progress.fraction,
+    }),
+  };
+}
+
+/** All replicas that were asked hold this record. */
+function heldRecord(
+  { conflictPolicy }: Bucket,
+  recordKey: Uint8Array,
+  bytes: Uint8Array,
+): ExportedRecord | undefined {
+  if (conflictPolicy !== 'linearizable') return exportedRecord(recordKey, decodeRecord(bytes, crc32));
+  const agreed = decodeLinearizableRecord(bytes, crc32);
+  const { versions, state } = shownRecord(agreed);
+  // The replica that listed the key has found it alive.
+  const shown = versions.map((version) => versionMessage(version, 0, false));
+  if (state !== undefined) shown.push(mergedVersion(state, false));
+  return exportedValue(recordKey, { versions: shown, revision: agreed.revision });
+}
+
+/** For a key whose replicas differ. */
+async function readRecord(
+  bucket: Bucket,
+  recordKey: Uint8Array,
+  node: OperationDependencies,
+): Promise<ExportedRecord | undefined> {
+  const deadlineMs = node.env.clock.monotonicMs() + readMs;
+  if (bucket.conflictPolicy !== 'linearizable') {
+    const how = { strength: quorum, fallback: [], minContext: undefined, deadlineMs };
+    const { record } = await node.coordination.read({ bucket, recordKey, ...how });
+    return record && exportedRecord(recordKey, record);
+  }
+  const request = { key: splitRecordKey(recordKey), options: undefined };
+  return exportedValue(recordKey, await execute(get, request, fromThisNode(deadlineMs), node));
 }

@@ -23,8 +23,7 @@ import type { ExportedRecord, ExportedVersion } from '../../gen/kindred/v1/expor
 import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { Value, type VectorClock as WireClock, Version as WireVersion } from '../../gen/kindred/v1/types.ts';
 import { microsOfTimestamp, timestampOf } from '../../grpc-server/protobuf-time.ts';
-import { changesTo } from '../key-value/merged-changes.ts';
-import { mergedVersion } from '../key-value/merged-value.ts';
+import { changesTo, mergedVersion } from '../key-value/merged-value.ts';
 import { requestIdOf } from '../key-value/request-options.ts';
 import { checkValue, encodeValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';

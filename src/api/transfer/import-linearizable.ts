@@ -9,30 +9,25 @@ import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '..
 import { invalid } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
-import {
-  type Change,
-  type GetResponse,
-  type Operation,
-  PutRequest,
-  UpdateRequest,
-} from '../../gen/kindred/v1/kv.ts';
+import { type Change, PutRequest, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
 import { ErrorReason, MergedValue, Value } from '../../gen/kindred/v1/types.ts';
 import { durationOfMs, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { StatusError } from '../../grpc-server/status.ts';
-import type { ForwardedOperations } from '../key-value/forwarded-operation.ts';
-import { changesTo } from '../key-value/merged-changes.ts';
-import { mergedValueOf } from '../key-value/merged-value.ts';
-import type { Circumstances } from '../key-value/operation.ts';
+import { get } from '../key-value/get.ts';
+import { changesTo, mergedValueOf } from '../key-value/merged-value.ts';
+import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
+import { put } from '../key-value/put.ts';
 import { ttlMicrosMax } from '../key-value/request-options.ts';
 import { encodeValue } from '../key-value/stored-value.ts';
+import { touch } from '../key-value/touch.ts';
+import { update } from '../key-value/update.ts';
 
 export interface LinearizableImport {
   readonly bucket: Bucket;
   readonly recordKey: Uint8Array;
   readonly record: VersionedRecord;
-  readonly nowMicros: number;
-  readonly how: Circumstances;
-  readonly operations: Pick<ForwardedOperations, 'execute'>;
+  readonly deadlineMs: number;
+  readonly node: OperationDependencies;
 }
 
 /** `kept`: the key has another value. */
@@ -43,7 +38,8 @@ const fieldsMax = 100;
 
 /** Rejects with OperationError or StatusError. */
 export async function importLinearizable(asked: LinearizableImport): Promise<LinearizableImportResult> {
-  const { record, nowMicros } = asked;
+  const { record, node } = asked;
+  const nowMicros = node.env.clock.wallMicros();
   const live = distinctVersions(record).filter((version) => isLive(version, nowMicros));
   const state = hasLiveState(record, nowMicros) ? record.state : undefined;
   if (live.length + (state === undefined ? 0 : 1) > 1)
@@ -63,7 +59,7 @@ export async function importLinearizable(asked: LinearizableImport): Promise<Lin
       'versions',
       `has ${changes.length} fields, and a linearizable bucket takes ${fieldsMax} at once`,
     );
-  return await updateValue(asked, value, changes, state.expiry.expiresAt);
+  return await updateValue(asked, value, changes, state.expiry.expiresAt, nowMicros);
 }
 
 async function putValue(
@@ -82,10 +78,9 @@ async function putValue(
         : { $case: 'expireTime', value: timestampOf(expiresAt) },
     returnCurrent: true,
   });
-  const response = await execute(asked, { $case: 'put', value: request });
-  if (response.$case !== 'put') throw unexpected(response.$case);
-  if (response.value.applied === true) return 'merged';
-  const held = response.value.current?.versions[0]?.body;
+  const response = await execute(put, request, fromThisNode(asked.deadlineMs), asked.node);
+  if (response.applied === true) return 'merged';
+  const held = response.current?.versions[0]?.body;
   const isSame = held?.$case === 'value' && equalBytes(encodeValue(held.value), encodeValue(value));
   return isSame ? 'contained' : 'kept';
 }
@@ -95,10 +90,12 @@ async function updateValue(
   value: MergedValue,
   changes: readonly Change[],
   expiresAt: number | undefined,
+  nowMicros: number,
 ): Promise<LinearizableImportResult> {
-  const { recordKey, nowMicros, bucket } = asked;
+  const { recordKey, bucket, deadlineMs, node } = asked;
+  const how = fromThisNode(deadlineMs);
   const key = splitRecordKey(recordKey);
-  const held = await read(asked);
+  const held = await execute(get, { key, options: undefined }, how, node);
   if (held.versions.length > 0) {
     const body = held.versions[0]?.body;
     const isSame =
@@ -112,40 +109,19 @@ async function updateValue(
   const ttl = lifeMicros === undefined ? undefined : durationOfMs(lifeMicros / 1_000);
   // The context makes sure that nothing is changed if somebody has written the key since.
   const request = UpdateRequest.fromPartial({ key, changes: [...changes], context: held.context, ttl });
-  const response = await execute(asked, { $case: 'update', value: request });
-  if (response.$case !== 'update') throw unexpected(response.$case);
-  if (isForEver) await keepForEver(asked, response.value.context);
+  const { context } = await execute(update, request, how, node);
+  if (!isForEver) return 'merged';
+  try {
+    await execute(
+      touch,
+      { key, expiry: { $case: 'never', value: true }, context, options: undefined },
+      how,
+      node,
+    );
+  } catch (error) {
+    // A conflict means that another client has written the key since the update, so its expiration stays.
+    const reason = error instanceof StatusError ? error.item.detail?.reason : undefined;
+    if (reason !== ErrorReason.ERROR_REASON_CONFLICT) throw error;
+  }
   return 'merged';
-}
-
-/** Does nothing if somebody has written the key since the write that returned `context`. */
-async function keepForEver(
-  { recordKey, operations, how }: LinearizableImport,
-  context: Uint8Array,
-): Promise<void> {
-  const expiry = { $case: 'never', value: true } as const;
-  const touch = { key: splitRecordKey(recordKey), expiry, context, options: undefined };
-  const op = { $case: 'touch', value: touch } as const;
-  const { status } = await operations.execute({ id: 0, op, timeout: undefined }, how);
-  if (status !== undefined && status.detail?.reason !== ErrorReason.ERROR_REASON_CONFLICT)
-    throw new StatusError(status);
-}
-
-async function read(asked: LinearizableImport): Promise<GetResponse> {
-  const get = { key: splitRecordKey(asked.recordKey), options: undefined };
-  const response = await execute(asked, { $case: 'get', value: get });
-  if (response.$case !== 'get') throw unexpected(response.$case);
-  return response.value;
-}
-
-type Response = NonNullable<Awaited<ReturnType<ForwardedOperations['execute']>>['result']>;
-
-async function execute({ operations, how }: LinearizableImport, op: Operation['op']): Promise<Response> {
-  const { status, result } = await operations.execute({ id: 0, op, timeout: undefined }, how);
-  if (status !== undefined) throw new StatusError(status);
-  return result as Response;
-}
-
-function unexpected(response: string): Error {
-  return new Error(`assertion failed: an import was answered with ${response}`);
 }

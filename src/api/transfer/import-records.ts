@@ -3,13 +3,14 @@
  * reads nothing, so HTTP/2's flow control holds the client back.
  */
 
-import type { LimitConfig } from '../../config/config.ts';
-import type { ImportOperation, ImportResult } from '../../coordinator/record-import.ts';
+import type { Coordinator } from '../../coordinator/coordinator.ts';
+import type { ImportResult } from '../../coordinator/record-import.ts';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
 import type { Verb } from '../../core/access/permission.ts';
 import { hasClosed } from '../../core/causality/closed-epochs.ts';
 import { type Failure, invalid, OperationError, tooLarge } from '../../core/coordinator/failure.ts';
 import { revisionOfContext } from '../../core/linearizable/linearizable-record.ts';
+import { forEachConcurrently } from '../../env/async.ts';
 import {
   ExportedRecord,
   type ImportFailure,
@@ -22,34 +23,16 @@ import { type DeadlineOptions, workMs } from '../../grpc-server/deadline.ts';
 import type { DuplexCall, DuplexListener } from '../../grpc-server/service.ts';
 import { type Attempt, itemStatusOf, itemStatusOfError, reasonText } from '../../grpc-server/status.ts';
 import { codeText } from '../../grpc-server/status-code.ts';
-import type { ForwardedOperations } from '../key-value/forwarded-operation.ts';
 import { namedKey } from '../key-value/named-key.ts';
 import type { OperationDependencies } from '../key-value/operation.ts';
 import type { RevisionAdvance } from '../linearizable/revision-advance.ts';
 import { recordOfExport } from './exported-record.ts';
 import { importLinearizable } from './import-linearizable.ts';
 
-export interface ImportDependencies
-  extends Pick<
-    OperationDependencies,
-    | 'env'
-    | 'buckets'
-    | 'layoutVersion'
-    | 'openDataTypes'
-    | 'openGroups'
-    | 'isFull'
-    | 'reportIncident'
-    | 'audit'
-  > {
+export interface ImportDependencies extends OperationDependencies {
   readonly admission: Admission;
   readonly revisions: Pick<RevisionAdvance, 'pass'>;
-  readonly metrics: Pick<OperationDependencies['metrics'], 'requestEnded'>;
-  readonly coordination: { import(operation: ImportOperation): Promise<ImportResult> };
-  readonly operations: Pick<ForwardedOperations, 'execute'>;
-}
-
-export interface ImportOptions extends DeadlineOptions {
-  readonly limits: Pick<LimitConfig, 'keyBytesMax' | 'metadataBytesMax' | 'recordBytesMax'>;
+  readonly coordinator: Pick<Coordinator, 'import'>;
 }
 
 type Call = DuplexCall<ImportRequest, ImportResponse>;
@@ -73,7 +56,7 @@ const attempt = {
 
 export class ImportRecords implements DuplexListener<ImportRequest> {
   readonly #deps: ImportDependencies;
-  readonly #options: ImportOptions;
+  readonly #options: DeadlineOptions;
   readonly #call: Call;
   /** The message that is being processed, and messages that had already been sent when reading stopped. */
   readonly #messages: { readonly records: readonly ExportedRecord[]; readonly bytes: number }[] = [];
@@ -86,9 +69,9 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   #isBlocked = false;
   #isHalfClosed = false;
   #isDraining = false;
-  #ended = false;
+  readonly #ending = new AbortController();
 
-  constructor(dependencies: ImportDependencies, call: Call, options: ImportOptions) {
+  constructor(dependencies: ImportDependencies, call: Call, options: DeadlineOptions) {
     this.#deps = dependencies;
     this.#call = call;
     this.#options = options;
@@ -117,7 +100,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     }
     if (length > 0) return invalid('records', 'must be empty until the last piece of a record has come');
     this.#pieceBytes += piece.length;
-    const { recordBytesMax } = this.#options.limits;
+    const { recordBytesMax } = this.#deps.limits;
     const bytesMax = mergedMax * recordBytesMax;
     if (this.#pieceBytes > bytesMax) return tooLarge('piece', this.#pieceBytes, bytesMax);
     // A copy, because the request's bytes are a view of a frame.
@@ -137,7 +120,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   }
 
   cancelled(): void {
-    if (!this.#ended) this.#end('failed');
+    if (!this.#ending.signal.aborted) this.#end('failed');
   }
 
   drained(): void {
@@ -151,7 +134,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   }
 
   #next(): void {
-    if (this.#isWorking || this.#isBlocked || this.#ended) return;
+    if (this.#isWorking || this.#isBlocked || this.#ending.signal.aborted) return;
     // The client sends what was not answered again, to another node.
     if (this.#isDraining) {
       this.#fail({ kind: 'draining' });
@@ -179,7 +162,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
       .then((response) => {
         admission.leave(message.bytes);
         this.#isWorking = false;
-        if (!this.#ended) this.#isBlocked = !this.#call.send(response);
+        if (!this.#ending.signal.aborted) this.#isBlocked = !this.#call.send(response);
         this.#next();
       })
       .catch(reportIncident);
@@ -188,20 +171,13 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   async #import(records: readonly ExportedRecord[]): Promise<ImportResponse> {
     const response = { merged: 0, contained: 0, kept: 0 };
     const failures: ImportFailure[] = [];
-    let next = 0;
-    const worker = async (): Promise<void> => {
-      while (next < records.length && !this.#ended) {
-        const index = next++;
-        const result = await this.#importOne(records[index] as ExportedRecord, `records[${index}]`);
-        if (typeof result !== 'string') failures.push({ index, status: result });
-        else if (result === 'kept') response.kept++;
-        else {
-          response.merged++;
-          if (result === 'contained') response.contained++;
-        }
-      }
+    const importAt = async ([index, record]: [number, ExportedRecord]): Promise<void> => {
+      const result = await this.#importOne(record, `records[${index}]`);
+      if (typeof result !== 'string') failures.push({ index, status: result });
+      else response[result === 'kept' ? 'kept' : 'merged']++;
+      if (result === 'contained') response.contained++;
     };
-    await Promise.all(Array.from({ length: Math.min(concurrency, records.length) }, worker));
+    await forEachConcurrently(records.entries(), concurrency, importAt, this.#ending.signal);
     return { ...response, failures: failures.sort((a, b) => a.index - b.index) };
   }
 
@@ -229,8 +205,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   }
 
   async #merge(message: ExportedRecord, bucketName: string, nowMs: number): Promise<ImportResult | 'kept'> {
-    const { env, buckets, coordination, operations, openDataTypes, openGroups, isFull } = this.#deps;
-    const { limits } = this.#options;
+    const { buckets, limits, coordinator, dataTypes, groups, storedBytes } = this.#deps;
     const { rights } = this.#call;
     const rejection = rejectionOf(rights, bucketName) ?? rights?.begin(bucketName);
     if (rejection !== undefined) throw new OperationError(rejection);
@@ -240,27 +215,20 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     if (rights?.isCounted === true) rights.moved(bucketName, recordKey.length + bytesOf(record.versions));
     if (bucket.conflictPolicy === 'linearizable') {
       await this.#deps.revisions.pass(revisionOfContext({ clock: record.clock, dots: [], writtenAt: 0 }));
-      const how = {
-        caller: { kind: 'client', rights: undefined },
-        deadlineMs,
-        isRetry: false,
-        fieldPrefix: '',
-      } as const;
-      const nowMicros = env.clock.wallMicros();
-      return await importLinearizable({ bucket, recordKey, record, nowMicros, how, operations });
+      return await importLinearizable({ bucket, recordKey, record, deadlineMs, node: this.#deps });
     }
     // Members that run an earlier release can read neither.
-    if (record.state !== undefined || hasClosed(record.clock)) await openDataTypes(deadlineMs);
-    if ((message.key?.group?.length ?? 0) > 0) await openGroups?.(deadlineMs);
+    if (record.state !== undefined || hasClosed(record.clock)) await dataTypes.open(deadlineMs);
+    if ((message.key?.group?.length ?? 0) > 0) await groups.open(deadlineMs);
     // Merges of writes that raced may have made it so large.
     const recordBytesMax = bucket.replication * limits.recordBytesMax;
-    const mayGrow = isFull?.(bucket.name) !== true;
-    return await coordination.import({ bucket, recordKey, record, deadlineMs, recordBytesMax, mayGrow });
+    const mayGrow = !storedBytes.isFull(bucket.name);
+    return await coordinator.import({ bucket, recordKey, record, deadlineMs, recordBytesMax, mayGrow });
   }
 
   /** Records the import in the audit log, like every operation of an operator. */
   #end(outcome: 'done' | 'failed'): void {
-    this.#ended = true;
+    this.#ending.abort();
     const identity = this.#call.rights?.describe().identity ?? '';
     const request = { records: Object.fromEntries(this.#merged) };
     this.#deps.audit?.tell({ event: 'administration', method: 'Import', identity, request, outcome });

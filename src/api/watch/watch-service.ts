@@ -2,15 +2,19 @@
 
 import { status } from '@grpc/grpc-js';
 import { keyTarget, rangeTarget, type Target } from '../../core/access/permission.ts';
+import { compareBytes } from '../../core/bytes.ts';
 import { type ContextTokens, decodeRecord } from '../../core/causality/record-codec.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { invalid, OperationError } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
+import { readRequest } from '../../core/linearizable/key-request.ts';
 import type { WatchTokens } from '../../core/watch/resume-point.ts';
+import type { WatchedKeys } from '../../core/watch/watched-keys.ts';
+import { sleep } from '../../env/async.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { Env } from '../../env/env.ts';
 import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
-import { type GetResponse, GetResponse_State, Operation, OperationResult } from '../../gen/kindred/v1/kv.ts';
+import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import { ErrorDetail, ErrorReason, ReadOptions } from '../../gen/kindred/v1/types.ts';
 import {
   KeyChange,
@@ -25,10 +29,11 @@ import { itemStatusOf, StatusError } from '../../grpc-server/status.ts';
 import type { KeyOperations } from '../../linearizable/key-operation.ts';
 import { runWatch } from '../../watch/watch-run.ts';
 import type { WatchDependencies, WatchMessage } from '../../watch/watcher.ts';
-import type { KeyLimits } from '../key-value/named-key.ts';
+import { type KeyLimits, namedKey } from '../key-value/named-key.ts';
+import { decodeResult, encodeOperation } from '../key-value/operation.ts';
 import { getResponseOf } from '../key-value/read-response.ts';
 import { stateResponse } from '../linearizable/linearizable-reads.ts';
-import { type WatchTarget, watchTarget } from './watch-target.ts';
+import { namedRange } from '../scan/named-range.ts';
 
 export interface WatchServiceDependencies {
   readonly env: Env;
@@ -52,7 +57,6 @@ const readsMax = 32;
 /** The approximate size of a message with changes. A single larger change is sent alone. */
 const partBytes = 256 * 1024;
 const retryMs = 200;
-const reading = { condition: undefined, change: undefined, mark: undefined, isRetry: false };
 const attempt = {
   kind: 'read',
   hasRequestId: false,
@@ -90,6 +94,41 @@ export function watchService(dependencies: WatchServiceDependencies, options: Wa
 function permissionTarget(target: WatchRequest['target']): Target {
   if (target?.$case !== 'range') return keyTarget(target?.value);
   return rangeTarget(target.value);
+}
+
+export interface WatchTarget {
+  readonly bucket: Bucket;
+  readonly keys: WatchedKeys;
+  /** Identifies the target: the same bytes for every request with this target, and for no other. */
+  readonly scope: Uint8Array;
+}
+
+/** `buckets`: all of the configuration, by name. */
+export function watchTarget(
+  target: WatchRequest['target'],
+  buckets: ReadonlyMap<string, Bucket>,
+  limits: KeyLimits,
+): WatchTarget {
+  if (target === undefined) throw invalid('target', 'is required: a key or a range');
+  if (target.$case === 'key') {
+    const { bucket, recordKey } = namedKey(target.value, buckets, limits);
+    return { bucket, keys: { kind: 'key', recordKey }, scope: scopeOf(recordKey, nothing) };
+  }
+  const { bucket, range } = namedRange(target.value, buckets, limits);
+  if (compareBytes(range.from, range.to) >= 0)
+    throw invalid('range', 'has no keys: end must be greater than start, and both must fit the prefix');
+  return { bucket, keys: { kind: 'range', range }, scope: scopeOf(range.from, range.to) };
+}
+
+const nothing = new Uint8Array(0);
+
+function scopeOf(from: Uint8Array, to: Uint8Array): Uint8Array {
+  const scope = new Uint8Array(2 + from.length + to.length);
+  scope[0] = from.length;
+  scope[1] = from.length >> 8;
+  scope.set(from, 2);
+  scope.set(to, 2 + from.length);
+  return scope;
 }
 
 /** What the client knows behind a message. */
@@ -132,14 +171,10 @@ class ClientWatch {
     const { resumeToken, includeCurrent } = this.#request;
     const resume =
       resumeToken.length === 0 ? undefined : watchTokens.decode(resumeToken, this.#scope, 'resume_token');
-    const call = this.#call;
-    const watcher = {
-      get isGone() {
-        return call.cancelled;
-      },
-      onGone: (gone: () => void) => call.onCancel(gone),
-      tell: (message: WatchMessage) => this.#tell(message),
-    };
+    const client = new AbortController();
+    if (this.#call.cancelled) client.abort();
+    this.#call.onCancel(() => client.abort());
+    const watcher = { signal: client.signal, tell: (message: WatchMessage) => this.#tell(message) };
     await runWatch(watch, { keys: this.#target.keys, isCurrentWanted: includeCurrent, resume }, watcher);
   }
 
@@ -234,21 +269,20 @@ class ClientWatch {
         const result = await keyOperations.execute({
           bucket,
           recordKey,
-          request: reading,
+          request: readRequest,
           deadlineMs: untilMs,
-          encodeForwarded: () =>
-            encodeMessage(Operation, { id: 0, op: { $case: 'get', value }, timeout: undefined }),
+          encodeForwarded: () => encodeOperation('get', value),
           passedOn: undefined,
           isLeaderNeeded: true,
         });
-        if (result.kind === 'forwarded') return responseOfLeader(result.result);
+        if (result.kind === 'forwarded') return decodeResult('get', result.result);
         if (result.kind === 'written') throw new Error('assertion failed: a read writes nothing');
         return stateResponse(result.state, result.report, omitData, { bucket, recordKey }, { tokens });
       } catch (error) {
         // Too few replicas are up, or the leader has just changed.
         if (!(error instanceof OperationError || error instanceof StatusError)) throw error;
         if (env.clock.monotonicMs() + retryMs >= untilMs) throw unreadable(error);
-        await new Promise<void>((resolve) => env.timers.after(retryMs, resolve));
+        await sleep(env.timers, retryMs);
       }
     }
     return undefined;
@@ -273,12 +307,4 @@ function unreadable(error: OperationError | StatusError): StatusError {
   const reason = ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS;
   const detail = ErrorDetail.create({ ...item.detail, reason, safeToRetry: true });
   return new StatusError({ ...item, code: status.UNAVAILABLE, detail });
-}
-
-/** Throws StatusError when the read failed there. */
-function responseOfLeader(bytes: Uint8Array): GetResponse {
-  const { status: item, result } = OperationResult.decode(bytes);
-  if (item !== undefined && item.code !== 0) throw new StatusError(item);
-  if (result?.$case !== 'get') throw new Error(`a get was answered with ${result?.$case ?? 'nothing'}`);
-  return result.value;
 }

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { testBucket } from '../../../test/support/grpc/client-port.ts';
 import { KeyRange } from '../../gen/kindred/v1/types.ts';
-import { watchTarget } from './watch-target.ts';
+import { watchTarget } from './watch-service.ts';
 
 test('a range that can have no key is refused', () => {
   const buckets = new Map([['default', testBucket]]);

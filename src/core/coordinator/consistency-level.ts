@@ -124,6 +124,23 @@ export function lackingGroup(
   return undefined;
 }
 
+/** Picks as few replicas as the level needs from `nearest`, in order. Returns `undefined` if there are too few. */
+export function nearestReplicas(
+  groups: readonly ResponseGroup[],
+  nearest: readonly NodeId[],
+): readonly NodeId[] | undefined {
+  const chosen: NodeId[] = [];
+  const isChosen = (node: NodeId): boolean => chosen.includes(node);
+  for (const node of nearest) {
+    if (lackingGroup(groups, isChosen) === undefined) return chosen;
+    const isNeeded = groups.some(
+      (group) => group.nodes.includes(node) && countIn(group, isChosen) < group.responses,
+    );
+    if (isNeeded) chosen.push(node);
+  }
+  return lackingGroup(groups, isChosen) === undefined ? chosen : undefined;
+}
+
 /** Nodes are counted as bits, by their index in a list of at most this many. */
 export const replicasMax = 30;
 export const allBits = -1;

@@ -6,6 +6,15 @@
 
 import type { VersionedRecord } from '../causality/record.ts';
 import type { NodeId } from '../identity.ts';
+import {
+  countIn,
+  type InvalidLevel,
+  lackingGroup,
+  type Requirement,
+  type ResponseGroup,
+  requirementOf,
+  type Strength,
+} from './consistency-level.ts';
 
 /** `not-applied`: the write will never become visible. `unknown`: some replica may hold it, and repair may spread it. */
 export type WriteOutcome = 'not-a-write' | 'not-applied' | 'unknown';
@@ -153,4 +162,35 @@ export function tooLarge(field: string, got: number, limit: number, unit = 'byte
 /** 1234567 as `1,234,567`, the same on every machine. */
 export function grouped(value: number): string {
   return String(value).replace(/\B(?=(\d{3})+$)/g, ',');
+}
+
+/** Why nothing need be sent. `undefined`: enough nodes are up. */
+export function tooFewUp(
+  groups: readonly ResponseGroup[],
+  isUp: (node: NodeId) => boolean,
+): OperationError | undefined {
+  const lacking = lackingGroup(groups, isUp);
+  if (lacking === undefined) return undefined;
+  const alive = countIn(lacking, isUp);
+  return new OperationError({ kind: 'not-enough-replicas', required: lacking.responses, alive });
+}
+
+type UnmetLevel = Omit<Extract<Failure, { readonly kind: 'quorum-timeout' | 'replica-failure' }>, 'kind'>;
+
+/** It was sent, and too few nodes have answered well. */
+export function unmetLevel(responses: UnmetLevel): OperationError {
+  const timedOut = responses.failures.some(({ reason }) => reason === 'timed-out');
+  return new OperationError({ kind: timedOut ? 'quorum-timeout' : 'replica-failure', ...responses });
+}
+
+/** Like `requirementOf`, but throws OperationError for a level that is not valid. `field` names where the level came from. */
+export function requireLevel(
+  strength: Strength,
+  owners: readonly (readonly NodeId[])[],
+  operation: 'read' | 'write',
+  field = 'options.consistency',
+): Exclude<Requirement, InvalidLevel> {
+  const requirement = requirementOf(strength, owners, operation);
+  if (requirement.kind === 'invalid') throw invalid(field, requirement.problem);
+  return requirement;
 }

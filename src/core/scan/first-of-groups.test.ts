@@ -2,8 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compareBytes } from '../bytes.ts';
 import { groupedRecordKeyOf, recordKeyOf, splitRecordKey } from '../layout/record-key.ts';
-import { endOfGroup, firstOfGroups, groupsOf } from './first-of-groups.ts';
-import { isInRange, isOfGroup, rangeBehind } from './key-range.ts';
+import { endOfGroup, firstOfGroups, groupsOf, isInRange, isOfGroup, rangeBehind } from './key-range.ts';
 
 const bytes = fc.uint8Array({ minLength: 1, maxLength: 2 });
 

@@ -31,6 +31,4 @@ test('another home holds what was on the disk before the comparison began, and n
   compared.add({ node: b, begunAtMicros: 1_000, heldTo: undefined, endedAt: 20, place: undefined });
   expect([10, 11].map((position) => compared.holds(a, position))).toEqual([true, false]);
   expect(compared.holds(b, 0)).toBe(false);
-  compared.clear();
-  expect(compared.holds(a, 0)).toBe(false);
 });

@@ -37,11 +37,6 @@ export class ComparedReplicas {
     this.#ended.set(ended.node, kept);
   }
 
-  /** Nothing holds any more: there is another cluster map, or another log. */
-  clear(): void {
-    this.#ended.clear();
-  }
-
   /** Whether the node holds all changes up to this position. */
   holds(node: NodeId, position: number): boolean {
     return this.#ended.get(node)?.some(({ heldTo = -1 }) => heldTo >= position) === true;

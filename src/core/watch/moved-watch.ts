@@ -66,14 +66,9 @@ function aheadOf(
   left: readonly FollowedPlace[],
   next: ReadonlyMap<NodeId, unknown>,
 ): readonly LogPlace[] {
-  const ahead = new Map(before.map((place) => [place.node, place]));
-  for (const { node, log, readTo } of left) {
-    const place = { node, log, position: readTo };
-    const known = ahead.get(node);
-    if (known === undefined || isLater(place, known)) ahead.set(node, place);
-  }
+  const told = left.map(({ node, log, readTo }) => ({ node, log, position: readTo }));
   // What a home has told itself it still holds.
-  return [...ahead.values()].filter(({ node }) => !next.has(node));
+  return laterPlaces(before, told).filter(({ node }) => !next.has(node));
 }
 
 /** What a followed home says of the other homes of its partitions. */

@@ -66,10 +66,4 @@ export class ChangeWaits {
     for (const wait of this.#ranges)
       if (isWatched(wait.keys, recordKey) && wait.changed(partition, position)) this.#ranges.delete(wait);
   }
-
-  /** All of them, to be told something else. */
-  *[Symbol.iterator](): IterableIterator<ChangeWait> {
-    for (const waits of this.#byKey.values()) yield* waits;
-    yield* this.#ranges;
-  }
 }

@@ -42,13 +42,8 @@ export function wireCoordinator(
       replica,
       hints,
       health: peers,
-      observe: {
-        readRepair: (_kind, count) => metrics.readRepairs.add(count),
-        hedged: () => metrics.hedgedReads.add(),
-        sharedReads: (count) => metrics.sharedReads.add(count),
-        manySiblings: ({ name, siblingsMax }, recordKey, siblings) =>
-          siblingAlarm.noticed(name, recordKey, siblings, siblingsMax),
-      },
+      metrics,
+      siblingAlarm,
       repairThrottle: background.throttle('urgent'),
       giveUpCorrupt: (recordKey) => tombstones.giveUpCorrupt(records.place(recordKey)),
     },

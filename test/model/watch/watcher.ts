@@ -1,8 +1,8 @@
 /** A client that follows all keys, and the node that it asks: the steps of `src/watch/watch-run.ts` and `watch-round.ts`, one at a time. */
 
-import { crc32 } from 'node:zlib';
 import { quorumOf } from '../../../src/core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
+import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { recordKeysOf } from '../../../src/core/layout/record-key.ts';
 import type { ChangeLog } from '../../../src/core/watch/change-log.ts';
 import { othersNeeded } from '../../../src/core/watch/followed-replicas.ts';
@@ -65,7 +65,7 @@ export class Watcher {
     this.#isCurrentWanted = isCurrentWanted;
     const { layout, random, homes: replicas } = world;
     const self = random.pick(replicas).id;
-    this.#plans = new FollowedPlans({ self, layout, crc32 }, allKeys);
+    this.#plans = new FollowedPlans({ self, layout }, allKeys);
   }
 
   advance(): void {
@@ -219,7 +219,7 @@ export class Watcher {
   #isHeldElsewhere({ compared }: Replica, { partitions }: FollowedShare, position: number): boolean {
     if (this.#world.bug === 'begins-unsettled') return true;
     return partitions.every((partition) => {
-      const replicas = this.#world.layout.placementFor(0).homes(partition);
+      const replicas = this.#world.layout.placementFor(stableOwnerClass(0)).homes(partition);
       const holding = replicas.filter((node) => compared.holds(node, position)).length;
       return holding >= othersNeeded(replicas.length, quorumOf(replicas.length));
     });

@@ -4,6 +4,7 @@
  */
 
 import { type NodeId, nodeId, type PartitionId, partitionId } from '../../../src/core/identity.ts';
+import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { recordKeyOf } from '../../../src/core/layout/record-key.ts';
 import { ChangeLog } from '../../../src/core/watch/change-log.ts';
 import { ComparedReplicas } from '../../../src/core/watch/compared-replicas.ts';
@@ -101,7 +102,7 @@ export class World {
       version: 1,
       partitions: partitionCount,
       partitionOf: (recordKey) => partitionId((recordKey.at(-1) as number) % partitionCount),
-      ownerClassOf: () => 0,
+      ownerClassOf: () => stableOwnerClass(0),
       deletedBy: () => 0,
       placementFor: () => ({
         homes: replicasOf,

@@ -21,8 +21,8 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     repeats: 'a snapshot that does not wait for the log',
     patches: [
       {
-        file: 'src/node/wiring/wire-scan.ts',
-        was: 'for (const _ of replica.replica.changesIn(partition)) return undefined;',
+        file: 'src/scan/partition-pages.ts',
+        was: 'for (const _ of replica.changesIn(partition)) return undefined;',
         becomes: '',
       },
     ],

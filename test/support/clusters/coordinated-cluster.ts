@@ -1,11 +1,10 @@
 /** A coordinator whose replicas, hints and clock are in memory and do as a test says. Node `a` coordinates. */
 
 import { crc32 } from 'node:zlib';
-import type { CoordinatingReplica } from '../../../src/coordinator/coordinating-replica.ts';
 import { Coordinator } from '../../../src/coordinator/coordinator.ts';
 import type { HintedWrites } from '../../../src/coordinator/hinted-write.ts';
 import type { ReadOperation, WriteOperation } from '../../../src/coordinator/operation.ts';
-import type { PlacingLayout } from '../../../src/coordinator/replica-client.ts';
+import type { CoordinatingReplica, PlacingLayout } from '../../../src/coordinator/replica-client.ts';
 import { contextOf, type VersionedRecord } from '../../../src/core/causality/record.ts';
 import { encodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { type ChangeStep, partitionOwners } from '../../../src/core/cluster-map/cluster-map.ts';
@@ -18,6 +17,7 @@ import type {
 } from '../../../src/core/coordinator/write-outcome.ts';
 import { type NodeId, nodeId, replicaId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
+import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 import { FakeReplica } from '../fakes/fake-replica.ts';
@@ -103,7 +103,7 @@ export class CoordinatedCluster {
       version: 4,
       serving: 4,
       partitions: 64,
-      ownerClassOf: () => nodes.length,
+      ownerClassOf: () => stableOwnerClass(nodes.length),
       ownersOf: () => partitionOwners(nodes, undefined, undefined),
       placementFor: () => ({ preferenceList: () => all.map(nodeId) }),
       reached: (number) =>
@@ -133,12 +133,12 @@ export class CoordinatedCluster {
           latencyMs: (node) => node.charCodeAt(0),
           usualMs: () => this.usualMs,
         },
-        observe: {
-          readRepair: () => undefined,
-          hedged: () => this.hedges++,
-          sharedReads: (count) => this.sharedReads.push(count),
-          manySiblings: () => this.siblingAlarms++,
+        metrics: {
+          readRepairs: { add: () => undefined },
+          hedgedReads: { add: () => this.hedges++ },
+          sharedReads: { add: (count = 1) => this.sharedReads.push(count) },
         },
+        siblingAlarm: { noticed: () => this.siblingAlarms++ },
         repairThrottle: unthrottled,
         giveUpCorrupt: () => this.givenUp++,
       },

@@ -71,7 +71,9 @@ export class InProcessStore {
         buckets: new Map(options.buckets.map((bucket) => [bucket.name, bucket])),
         tokens: contextTokens(options.clusterId),
         layoutVersion: () => 1,
-        openDataTypes: async () => {},
+        dataTypes: { open: async () => {} },
+        groups: { open: async () => {} },
+        storedBytes: { isFull: () => false },
         metrics: new Metrics({ processMetrics: false }),
         reportIncident: (error) => {
           this.incidents.push(error);

@@ -1,7 +1,7 @@
 /** Homes that answer those who follow them as a test wants, so that a watch runs without a cluster. */
 
-import { crc32 } from 'node:zlib';
 import { type NodeId, nodeId, partitionId } from '../../../src/core/identity.ts';
+import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import {
   type FollowChanges,
   type FollowedChanges,
@@ -47,11 +47,10 @@ export function scriptedReplicas(
       version: 1,
       partitions: replicas.length,
       partitionOf: () => partitionId(0),
-      ownerClassOf: () => 0,
+      ownerClassOf: () => stableOwnerClass(0),
       deletedBy: () => 0,
       placementFor: () => placement,
     },
-    crc32,
     isUp: () => true,
     ask: async (node, query) => {
       await new Promise(setImmediate);

@@ -7,13 +7,14 @@ import type { CallerRights } from '../../core/access/caller-rights.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { ExportRequest, type ExportResponse } from '../../gen/kindred/v1/export.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
-import { type ExportDependencies, exportRecords } from './export-records.ts';
-import { exportService } from './export-service.ts';
+import type { ScanningNode } from '../scan/scan-stream.ts';
+import { exportRecords, exportService } from './export-service.ts';
 
 /** Of a bucket without keys. */
 const ofNothing = {
   env: new FakeEnv(),
   buckets: new Map([['default', { name: 'default', conflictPolicy: 'siblings' } as Bucket]]),
+  limits: requestLimits,
   scans: memoryScans({ records: new Map() }),
   metrics: { requestEnded: () => {} },
 };
@@ -29,13 +30,13 @@ test.each([
       ...ofNothing,
       metrics: { requestEnded: (...ended: unknown[]) => void told.push(ended[3]) },
       audit: { tell: (event: { readonly outcome?: unknown }) => void told.push(event.outcome) },
-    } as unknown as ExportDependencies;
+    } as unknown as ScanningNode;
     const call = {
       cancelled,
       rights: undefined,
       send: () => undefined,
     } as unknown as StreamingCall<ExportResponse>;
-    await exportRecords(ExportRequest.create({ range: {} }), call, dependencies, requestLimits);
+    await exportRecords(ExportRequest.create({ range: {} }), call, dependencies);
     expect(told).toEqual([code, outcome]);
   },
 );
@@ -59,7 +60,7 @@ test.each(['read', 'inspect'])('an export ends when the permission to %s is with
   type Options = Parameters<typeof exportService>[1];
   const port = await startClientPort({
     access: { verify: () => undefined, rightsOf: () => rights },
-    services: [exportService(ofNothing as unknown as Dependencies, { limits: requestLimits } as Options)],
+    services: [exportService(ofNothing as unknown as Dependencies, {} as Options)],
   });
   const { channel, exports } = clientsOf(port.address);
   const messages = exports.export({ range: {} })[Symbol.asyncIterator]();

@@ -1,0 +1,84 @@
+/** Scans a bucket across the cluster: finds the replicas of each partition, and connects the scan to them. */
+
+import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
+import type { Strength } from '../core/coordinator/consistency-level.ts';
+import { OperationError, requireLevel } from '../core/coordinator/failure.ts';
+import type { NodeId, PartitionId } from '../core/identity.ts';
+import { partitionOf, tokenOf } from '../core/layout/token.ts';
+import { type OwnerGroups, scanQuorums } from '../core/linearizable/owner-groups.ts';
+import type { Throttle } from '../core/rate-limit/throttle.ts';
+import { isOfGroup } from '../core/scan/key-range.ts';
+import type { Env } from '../env/env.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { PeerLink } from '../peer-link/peer-link.ts';
+import { GatheredPages } from './gathered-pages.ts';
+import { OwnPages, PeerPages } from './page-calls.ts';
+import type { PageClient, PartitionPages } from './partition-pages.ts';
+import type { ScannedOwners } from './partition-scan.ts';
+import { type ScanBucket, scanRange } from './range-scan.ts';
+
+export interface BucketScanDependencies {
+  readonly env: Env;
+  readonly layout: ClusterLayout;
+  readonly peers: {
+    isUp(node: NodeId): boolean;
+    latencyMs(node: NodeId): number;
+    background(node: NodeId): PeerLink;
+  };
+  /** The stores that vote on linearizable keys. `VotingOwners` in production. */
+  readonly voters: { groupsOf(place: KeyPartition): OwnerGroups; nodeOf(store: number): NodeId | undefined };
+  /** The replica ID of this node's store. */
+  readonly store: number;
+  readonly pages: PartitionPages;
+  readonly throttle: Throttle;
+}
+
+export function bucketScan(deps: BucketScanDependencies): ScanBucket {
+  const { env, layout, peers, pages, throttle } = deps;
+  const { self, hash64, partitions } = layout;
+  const own = new GatheredPages(new OwnPages(pages, layout));
+  const others = new WeakMap<PeerLink, GatheredPages>();
+  const clientOf = (node: NodeId): PageClient => {
+    if (node === self.id) return own;
+    const link = peers.background(node);
+    const client = others.get(link) ?? new GatheredPages(new PeerPages(link));
+    others.set(link, client);
+    return client;
+  };
+  const costMs = (node: NodeId): number => (node === self.id ? -1 : peers.latencyMs(node));
+  const nearest = (nodes: readonly NodeId[]): NodeId[] =>
+    nodes.filter((node) => peers.isUp(node)).sort((a, b) => costMs(a) - costMs(b));
+  return (bucket, strength, options) => {
+    const { range } = options;
+    const partition = isOfGroup(range) ? partitionOf(tokenOf(hash64, range.from), partitions) : undefined;
+    const ownersOf = (each: PartitionId): ScannedOwners => scannedOwners(deps, bucket, strength, each);
+    return scanRange(
+      { env, layout, throttle, clientOf, nearest },
+      { ...options, partition, ownersOf },
+      partitions,
+    );
+  };
+}
+
+/** The replicas that must respond for a partition under the current map. Throws OperationError. */
+function scannedOwners(
+  { layout, peers, voters, store: ownStore }: BucketScanDependencies,
+  name: string,
+  strength: Strength,
+  partition: PartitionId,
+): ScannedOwners {
+  const bucket = layout.buckets.get(name);
+  const ownerClass = layout.ownerClassOf(name);
+  if (bucket === undefined || ownerClass === undefined)
+    throw new OperationError({ kind: 'bucket-unknown', bucket: name });
+  const nodeRunning = (store: number): NodeId | undefined => {
+    const node = voters.nodeOf(store);
+    const running = node === layout.self.id ? ownStore : node && peers.background(node).peer?.replicaId;
+    return running === store ? node : undefined;
+  };
+  const groups =
+    bucket.conflictPolicy === 'linearizable'
+      ? scanQuorums(voters.groupsOf({ replication: bucket.replication, partition }), nodeRunning)
+      : requireLevel(strength, layout.ownersOf(ownerClass, partition).groups, 'read').groups;
+  return { ownerClass, groups, layoutVersion: layout.version };
+}
